@@ -6,12 +6,14 @@ use super::model::{Definition, Key, Kind};
 use super::order::Order;
 use super::plan::Change;
 use crate::client::AdminError;
-use crate::server::machine::ProtocolLevel;
 use crate::server::reports::forecast;
 use crate::support::connect::Admin;
 use crate::support::output;
 use crate::types::{Name, Rejection};
 use crate::wire::admin::AdminServiceRequest as Request;
+
+/// The protocol version that brought forecasts.
+const FORECASTS_SINCE: u16 = 17;
 
 /// Gives each change its losses. Returns the first change that the cluster would refuse, with the reason.
 pub async fn add(
@@ -63,7 +65,7 @@ pub async fn add(
 fn channel_with_newest_property(changes: &[Change]) -> Option<Name> {
     let needs = changes.iter().filter_map(|change| {
         let (since, _) = change.new.as_ref()?.settings()?.qos.newest_property()?;
-        (since > ProtocolLevel::V17.version()).then_some((since, change.key.channel.clone()?))
+        (since > FORECASTS_SINCE).then_some((since, change.key.channel.clone()?))
     });
     needs.max().map(|(_, channel)| channel)
 }
