@@ -94,12 +94,18 @@ impl Manifest {
         let template = &set["spec"]["template"];
         let anti_affinity = &template["spec"]["affinity"]["podAntiAffinity"];
         let apart = &anti_affinity["requiredDuringSchedulingIgnoredDuringExecution"][0];
+        let selector = &set["spec"]["selector"]["matchLabels"];
+        for (label, value) in selector.as_object().unwrap() {
+            assert_eq!(&template["metadata"]["labels"][label], value);
+        }
         for (found, wanted) in [
+            // Kubernetes refuses to change it, and the services must also select the pods of earlier releases.
+            (selector, &json!({ "app.kubernetes.io/name": "aqueduct" })),
             (&apart["topologyKey"], &json!("kubernetes.io/hostname")),
-            (&apart["labelSelector"]["matchLabels"], &template["metadata"]["labels"]),
-            (&clients["spec"]["selector"], &template["metadata"]["labels"]),
-            (&headless["spec"]["selector"], &template["metadata"]["labels"]),
-            (&budget["spec"]["selector"]["matchLabels"], &template["metadata"]["labels"]),
+            (&apart["labelSelector"]["matchLabels"], selector),
+            (&clients["spec"]["selector"], selector),
+            (&headless["spec"]["selector"], selector),
+            (&budget["spec"]["selector"]["matchLabels"], selector),
             (&budget["spec"]["maxUnavailable"], &json!(1)),
             (&headless["spec"]["clusterIP"], &json!("None")),
             (&headless["spec"]["publishNotReadyAddresses"], &json!(true)),
