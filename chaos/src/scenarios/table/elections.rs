@@ -1,9 +1,11 @@
 //! Scenarios for fast failover, and against needless elections.
 
+use aqueduct::client::Options;
+
 use super::crashes::{kill, pause};
 use super::links::{NETWORK, part};
 use super::power::heavy;
-use super::{DEFAULT, PLAIN};
+use super::{DEFAULT, PLAIN, mixed};
 use crate::faults::Fault;
 use crate::faults::membership::{Change, Membership};
 use crate::faults::partition::Cut;
@@ -43,6 +45,7 @@ pub const ALL: &[Scenario] = &[
         name: "silent-leaders",
         guards: "a leader that hangs or is cut off is replaced within one and a half seconds",
         testbed: NETWORK,
+        load: with_shipped_timeouts,
         plan: |_| {
             let faults = [pause(Target::Leader), part(Cut::IsolateLeader)];
             Plan::of(Span::ms(2_000, 3_000), faults.map(|fault| (fault, Span::ms(2_500, 3_000))))
@@ -123,5 +126,25 @@ fn outpaced(_: &mut fastrand::Rng) -> Load {
         consumers: vec![slow("worker", Mode::Push), slow("audit", Mode::Pull)],
         listeners: Vec::new(),
         ..Load::default()
+    }
+}
+
+/// The usual load, whose clients leave a silent node when a user's client would. With their usual
+/// timeouts, they would wait for as long as the whole failover may take.
+fn with_shipped_timeouts(rng: &mut fastrand::Rng) -> Load {
+    let shipped = Options::new(Vec::<String>::new());
+    let mut load = mixed(rng);
+    load.patience.ping_ms = shipped.ping_after.as_millis() as u64;
+    load.patience.silence_ms = shipped.silence_timeout.as_millis() as u64;
+    load
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn clients_leave_a_silent_leader_before_its_failover_is_late() {
+        let scenario = super::super::find("silent-leaders").unwrap();
+        let load = (scenario.load)(&mut fastrand::Rng::with_seed(1));
+        assert!(load.patience.silence_ms < scenario.rules().failover_ms_max.unwrap());
     }
 }
