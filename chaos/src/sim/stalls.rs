@@ -61,32 +61,55 @@ fn judged_stall(plan: &Plan) -> Option<(Duration, Duration)> {
 /// Spawns the check, if the plan has a stall to judge.
 pub fn watch_stalled_leader(cluster: &Cluster, plan: &Plan, scribe: &SimRecorder) {
     let Some((begins, lasts)) = judged_stall(plan) else { return };
-    let Some(spare) = lasts.checked_sub(REPLACED_WITHIN) else { return };
     let cluster = cluster.clone();
     let scribe = scribe.clone();
     executor::spawn(async move {
         executor::sleep(begins).await;
-        let Some(old) = cluster.leader() else { return };
-        let links = cluster.links(Cut::From(Who::Leader), &[old]);
-        if !until(spare, || links.iter().all(|link| cluster.fabric().has_stalled(link))).await {
-            return;
-        }
-        let stalled_at = now();
-        let committed = |slot| cluster.replica(slot).map(|replica| replica.status().committed);
-        let before = committed(old);
-        let is_replaced =
-            || cluster.leader().is_some_and(|new| new != old && committed(new) > before);
-        if until(REPLACED_WITHIN, is_replaced).await {
-            cluster.note("stalled_leaders_replaced", &format!("after {:?}", now() - stalled_at));
-        } else {
-            let detail = format!(
-                "no other node commits {REPLACED_WITHIN:?} after the links of n{old} stalled: {}",
-                cluster.describe()
-            );
+        if let Some(detail) = judge(&cluster, now() + lasts).await {
             let at = now().as_micros() as u64;
             scribe.report_violation(Violation { invariant: REPLACED.into(), at, detail });
         }
     });
+}
+
+/// Follows the leader through a stall that lasts until `ends_at`, and says what is wrong, if anything.
+///
+/// The stream that stalls first may carry a relayed client's deliveries, while all entries are small and
+/// pass. So the time counts from when the leader has an entry that it never commits.
+async fn judge(cluster: &Cluster, ends_at: Duration) -> Option<String> {
+    let old = cluster.leader()?;
+    let links = cluster.links(Cut::From(Who::Leader), &[old]);
+    let status = |slot| cluster.replica(slot).map(|replica| replica.status());
+    let committed = |slot| status(slot).map(|status| status.committed);
+    let is_stalled = || {
+        links.iter().all(|link| cluster.fabric().has_stalled(link))
+            && status(old).is_some_and(|status| status.committed < status.last_log)
+    };
+    while until(ends_at.checked_sub(now() + REPLACED_WITHIN)?, is_stalled).await {
+        let stalled_at = now();
+        let before = status(old)?;
+        let is_replaced = || {
+            cluster
+                .leader()
+                .is_some_and(|new| new != old && committed(new) > Some(before.committed))
+        };
+        let has_caught_up = || {
+            status(old).is_some_and(|status| {
+                status.term == before.term && status.committed >= before.last_log
+            })
+        };
+        if !until(REPLACED_WITHIN, || is_replaced() || has_caught_up()).await {
+            return Some(format!(
+                "no other node commits {REPLACED_WITHIN:?} after the links of n{old} stalled: {}",
+                cluster.describe()
+            ));
+        }
+        if is_replaced() {
+            cluster.note("stalled_leaders_replaced", &format!("after {:?}", now() - stalled_at));
+            break;
+        }
+    }
+    None
 }
 
 #[cfg(test)]
