@@ -22,6 +22,8 @@ REFUSED: list[tuple[Json, str]] = [
     ({"resources": {"limits": {"cpu": 0.25}}}, "cpu is 500m.*above the limit of 0.25"),
     ({"image": {"repository": "r:5000/aq:0.5.0"}}, "Move that to image.tag"),
     ({"image": {"repository": "r/aq@sha256:1f"}}, "Move that to image.tag"),
+    ({"image": {"repository": "oci://r/aq"}}, "image.repository is a URL. Remove oci://"),
+    ({"global": {"imageRegistry": "https://r"}}, "imageRegistry is a URL. Remove https://"),
     ({"image": {"tag": 1.1}}, "image.tag must be text.*quotes"),
     ({"settings": {"sqs_account": 0o12345670123}}, "sqs_account must be text.*quotes"),
     ({"settings": {"log": False}}, "log must be text.*quotes"),
@@ -49,6 +51,7 @@ REFUSED: list[tuple[Json, str]] = [
     ({"archive": {"url": "s3://id:key@b/p", "secretName": "s"}}, "without keys"),
     ({"archive": {"url": "file:///archive/a"}}, "needs a volume. Set archive.claimName"),
     ({"archive": {"url": "file:///tmp/a", "claimName": "c"}}, "mounted at /archive"),
+    ({"archive": {"url": "file:///archive/../a", "claimName": "c"}}, "mounted at /archive"),
     ({"archive": {"keep": 7}}, "archive/keep"),
     ({"archive": {"keep": "7"}}, "archive/keep"),
     ({"archive": {"endpoint": "s3.example.com"}}, "archive/endpoint"),
@@ -63,10 +66,14 @@ ACCEPTED = [
     ("resources.requests.memory=300Mi", "cpu: 500m\n              memory: 300Mi\n"),
     ("global.imageRegistry=mirror.example.com", "image: mirror.example.com/aqueduct:"),
     ("global.imageRegistry=mirror,image.repository=r:5000/aq", "image: r:5000/aq:"),
+    ("global.imageRegistry=[fd00::1]:5000", "image: '[fd00::1]:5000/aqueduct:"),
+    ("image.pullSecrets[0].name=pull", '- name: "pull"'),
+    ("image.pullSecrets={a,b},global.imagePullSecrets={a,c}", '"b"\n        - name: "c"'),
     ("global.imagePullSecrets=pull", '- name: "pull"'),
     ("global.imagePullSecrets={pull}", '- name: "pull"'),
     ("global.imagePullSecrets[0].name=pull", '- name: "pull"'),
     ("nameOverride=events", "serviceName: events-aqueduct-nodes"),
+    ("nameOverride=events,monitoring.enabled=true", 'up{job="events-aqueduct/default"} == 0'),
     ("podSecurityContext.runAsUser=1000680000", "runAsUser: 1000680000"),
     ("securityContext.readOnlyRootFilesystem=false", "readOnlyRootFilesystem: false"),
     ("service.ipFamilyPolicy=PreferDualStack", "ipFamilyPolicy: PreferDualStack"),
@@ -113,14 +120,21 @@ class Values(unittest.TestCase):
             with self.subTest(argument):
                 self.assertIn(part, helm("template", "aqueduct", "--set", argument))
 
-    def test_each_object_has_the_namespace_and_the_common_labels(self) -> None:
-        values = ALL_OBJECTS | {"commonLabels": {"team": "shop"}}
+    def test_each_object_has_the_namespace_and_the_common_labels_and_annotations(self) -> None:
+        common = {"commonLabels": {"team": "shop"}, "commonAnnotations": {"owner": "sales"}}
+        values = ALL_OBJECTS | common
         for flag in ("--namespace=staging", "--set=namespaceOverride=staging"):
             text = helm("template", "aqueduct", flag, **values)
             self.assertNotRegex(text, "[./]default")
             for each in text.split("---\n")[1:]:
                 self.assertIn('\n  namespace: "staging"\n', each)
                 self.assertIn("\n    team: shop\n", each)
+                self.assertIn("\n    owner: sales\n", each)
+
+    def test_no_other_release_has_the_label_of_an_archiver(self) -> None:
+        texts = [helm("template", name, **ALL_OBJECTS) for name in ("aqueduct", "aqueduct-archive")]
+        first, second = (set(re.findall("app.kubernetes.io/name: (.*)", text)) for text in texts)
+        self.assertEqual((len(first), first & second), (2, set()))
 
     def test_the_pods_name_no_user_where_the_platform_chooses_it(self) -> None:
         openshift = "--api-versions=security.openshift.io/v1"
@@ -130,7 +144,7 @@ class Values(unittest.TestCase):
             for field in ("runAsUser", "runAsGroup", "fsGroup"):
                 self.assertEqual(text.count(f"{field}: "), pods, value)
 
-    def test_a_larger_chart_can_have_it_twice_and_turn_it_off(self) -> None:
+    def test_a_larger_chart_can_have_it_twice_under_two_names_and_turn_it_off(self) -> None:
         parent = HOME / "shop"
         shutil.copytree(CHART, parent / "charts/aqueduct", symlinks=True)
         parts = [
@@ -150,6 +164,8 @@ class Values(unittest.TestCase):
         self.assertCountEqual(services, ["jobs-shop-nodes", "events-nodes"])
         images = re.findall("image: (.*):", text)
         self.assertEqual(images, ["mirror.example.com/aqueduct"] * 4)
+        with self.assertRaisesRegex(Failed, "both call their objects aqueduct-shop.*Override"):
+            run("helm", "template", "shop", parent)
 
     def test_the_values_of_the_last_release_are_enough(self) -> None:
         """`helm upgrade --reuse-values` renders the chart without its newer defaults."""

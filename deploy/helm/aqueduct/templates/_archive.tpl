@@ -4,7 +4,7 @@
   {{- if not (or .secretName .cloudCredentials) }}
     {{- fail "archive.url is a bucket, which needs keys. Set archive.secretName, or archive.cloudCredentials." }}
   {{- end }}
-{{- else if regexMatch "^file:///archive(/|$)" .url }}
+{{- else if regexMatch "^file:/archive(/|$)" (ternary (clean .url) "" (hasPrefix "file:///" .url)) }}
   {{- if not .claimName }}
     {{- fail "archive.url is a directory, which needs a volume. Set archive.claimName." }}
   {{- end }}

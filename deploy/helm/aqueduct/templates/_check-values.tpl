@@ -5,6 +5,20 @@
   {{- fail (printf "The name %s must begin with a letter, and have at most 52 small letters, digits and hyphens, or Kubernetes makes no pods. Choose another name for the release, or set fullnameOverride." $name) }}
 {{- end }}
 
+{{- /* The charts of one release share nothing but .Release, so each leaves its name there. */}}
+{{- if kindIs "map" .Release }}
+  {{- $key := printf "aqueduct/%s/%s" (include "aqueduct.namespace" .) $name }}
+  {{- with get .Release $key }}
+    {{- fail (printf "The charts %s and %s would both call their objects %s. Give the one that you are adding a fullnameOverride." . $.Chart.Name $name) }}
+  {{- end }}
+  {{- $_ := set .Release $key .Chart.Name }}
+{{- end }}
+
+{{- range $value, $text := dict "image.repository" .Values.image.repository "global.imageRegistry" (.Values.global).imageRegistry }}
+  {{- if contains "://" (toString $text) }}
+    {{- fail (printf "%s is a URL. Remove %s from its beginning." $value (regexFind "^.*://" $text)) }}
+  {{- end }}
+{{- end }}
 {{- if regexMatch "[:@][^/]*$" .Values.image.repository }}
   {{- fail (printf "image.repository is %s, which ends with a tag or a digest. Move that to image.tag." .Values.image.repository) }}
 {{- end }}

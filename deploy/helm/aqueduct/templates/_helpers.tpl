@@ -104,10 +104,14 @@ automountServiceAccountToken: false
 securityContext:
   {{- include "aqueduct.overlay" (list $security .Values.podSecurityContext) | nindent 2 }}
 {{- $shared := (.Values.global).imagePullSecrets | default list }}
-{{- with concat .Values.image.pullSecrets (ternary $shared (list $shared) (kindIs "slice" $shared)) }}
+{{- $secrets := list }}
+{{- range concat .Values.image.pullSecrets (ternary $shared (list $shared) (kindIs "slice" $shared)) }}
+{{- if kindIs "map" . }}{{ $secrets = append $secrets .name }}{{ else }}{{ $secrets = append $secrets . }}{{ end }}
+{{- end }}
+{{- with uniq $secrets }}
 imagePullSecrets:
   {{- range . }}
-  - name: {{ if kindIs "map" . }}{{ quote .name }}{{ else }}{{ quote . }}{{ end }}
+  - name: {{ quote . }}
   {{- end }}
 {{- end }}
 {{- range $key, $value := pick .Values "nodeSelector" "tolerations" "priorityClassName" }}
@@ -129,7 +133,7 @@ imagePullSecrets:
 {{- $repository = printf "%s/%s" (trimSuffix "/" .Values.global.imageRegistry) $repository }}
 {{- end }}
 {{- $security := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
-image: {{ $repository }}{{ ternary "@" ":" (regexMatch "^sha[0-9]+:" $tag) }}{{ $tag }}
+image: {{ print $repository (ternary "@" ":" (regexMatch "^sha[0-9]+:" $tag)) $tag | toYaml }}
 {{- with .Values.image.pullPolicy }}
 imagePullPolicy: {{ . }}
 {{- end }}

@@ -17,10 +17,11 @@ spec:
   strategy: {type: Recreate}
   selector:
     matchLabels:
-      app.kubernetes.io/name: {{ $name }}-archive
+      app.kubernetes.io/name: {{ $name }}.archive
   template:
     # With the label of the nodes, the services and the disruption budget would take it for one.
-    {{- include "aqueduct.podMetadata" (list . "-archive") | nindent 4 }}
+    # The label has a dot, which the name of no other release can have.
+    {{- include "aqueduct.podMetadata" (list . ".archive") | nindent 4 }}
     spec:
       {{- include "aqueduct.pod" . | nindent 6 }}
       {{- with $archive.serviceAccountName | default .Values.serviceAccountName }}

@@ -10,6 +10,10 @@ metadata:
   labels:
     {{- toYaml . | nindent 4 }}
   {{- end }}
+  {{- with .Values.commonAnnotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   {{- include "aqueduct.pod" . | nindent 2 }}
   {{- with $archive.serviceAccountName | default .Values.serviceAccountName }}

@@ -27,7 +27,7 @@ spec:
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
 ---
 {{- $groups := (.Files.Get "alerts.yml" | fromYaml).groups }}
-{{- /* Each rule sees only this release. Otherwise two releases would raise every alert twice. */}}
+{{- /* Each rule sees only this release, whatever its name. Otherwise two releases would raise every alert twice. */}}
 {{- $scoped := printf "${1}{job=%q}" (include "aqueduct.job" .) }}
 {{- $unknown := .Values.monitoring.omitAlerts }}
 {{- range $group := $groups }}
@@ -35,7 +35,7 @@ spec:
 {{- range .rules }}
 {{- $unknown = without $unknown .alert }}
 {{- if not (has .alert $.Values.monitoring.omitAlerts) }}
-{{- $expr := regexReplaceAll `\b(aqueduct_\w+|up)\b` .expr $scoped | replace "}{" "," }}
+{{- $expr := regexReplaceAll `\b(aqueduct_\w+|up)\b` .expr $scoped | replace `{job=~"aqueduct.*"}` "" | replace "}{" "," }}
 {{- $rules = append $rules (set . "expr" $expr) }}
 {{- end }}
 {{- end }}
