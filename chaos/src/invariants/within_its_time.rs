@@ -6,6 +6,8 @@
 //!   the same tenure, is stamped later than that delivery was decided. If its timestamp is before
 //!   the delivered event's start time, the delivery was early. (An unmarked delivery is of an event
 //!   accepted in the tenure that delivers it.)
+//! - A repeat is not early if the consumer has had the event before. A leader that is cut off can
+//!   reach a start time that its successor, which continues from the log's time, has yet to reach.
 //! - A leader accepts an event before sending it, and a client reads deliveries in decision order.
 //!   A first or repeated delivery is therefore late if the event's deadline is not after its own
 //!   timestamp, or that of an event that the client received earlier in the tenure. A proxy timeout
@@ -14,7 +16,7 @@
 //! There is no tolerance, but an error smaller than the interval between two events goes
 //! undetected.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::definitions::{Definitions, Moment};
 use super::publishes::{Publish, Publishes};
@@ -34,6 +36,8 @@ pub(super) struct WithinItsTime {
     publishes: Publishes,
     /// By tenure: when an event with a start time was delivered, and the latest start time so far.
     started: BTreeMap<u64, Vec<(u64, u64)>>,
+    /// By consumer: the sequences of the events with a start time that it has had.
+    received: BTreeMap<String, BTreeSet<u64>>,
     /// By consumer, then client.
     consumers: BTreeMap<String, BTreeMap<String, Client>>,
     starts_judged: u64,
@@ -66,7 +70,13 @@ impl WithinItsTime {
             self.check_starts(*tenure, publish.at, *accepted_us)?;
         }
         let delayed = if self.start_delay > 0 { accepted_us + self.start_delay } else { 0 };
-        self.note_start(*tenure, record.at, publish.asks.start_us().max(delayed));
+        let start = publish.asks.start_us().max(delayed);
+        if start > 0 {
+            let is_new = entry(&mut self.received, consumer).insert(*seq);
+            if is_new || *delivery == 1 {
+                self.note_start(*tenure, record.at, start);
+            }
+        }
         let client = entry(entry(&mut self.consumers, consumer), &record.by);
         client.sent_after = client.sent_after.max(publish.at);
         if *tenure > client.tenure {
@@ -93,11 +103,8 @@ impl WithinItsTime {
         Ok(())
     }
 
-    /// Notes the delivery of an event with this start time, if it has one.
+    /// Notes the delivery of an event with this start time.
     fn note_start(&mut self, tenure: u64, at: u64, start: u64) {
-        if start == 0 {
-            return;
-        }
         self.starts_judged += 1;
         let starts = self.started.entry(tenure).or_default();
         if starts.last().is_none_or(|(_, latest)| *latest < start) {
@@ -190,6 +197,20 @@ mod tests {
             .asking(1, EventQos { start_ms: 900, ..EventQos::default() });
         let early = listener.delivered_in(7, 1, 1, 100).publish(2).delivered_in(7, 2, 2, 200);
         catches(one(), early, "before its start");
+    }
+
+    #[test]
+    fn a_repeat_is_early_only_if_the_consumer_has_not_had_the_event() {
+        let mut repeat = in_tenure(delivery(1, 1), 8, 100);
+        if let What::Delivered { delivery, marked, .. } = &mut repeat {
+            *delivery = 2;
+            *marked = true;
+        }
+        let later = |story: HistoryBuilder| story.publish(2).delivered_in(8, 2, 2, 500);
+        let had = starts_at(900).delivered_in(7, 1, 1, 100);
+        holds(one(), later(had.clone().then(repeat.clone())));
+        catches(one(), later(starts_at(900).then(repeat)), "before its start");
+        catches(one(), later(had.delivered_in(8, 1, 1, 100)), "before its start");
     }
 
     #[test]
