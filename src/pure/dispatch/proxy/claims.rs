@@ -88,6 +88,8 @@ impl Queue {
         let is_fenced =
             service.exclusive && (holder, fencing) != (Some(by.identity), claim.fencing);
         self.register_absent(consumer, by);
+        let earlier = self.attached.iter().filter(|(_, identity)| **identity == by.identity);
+        self.abandoned.extend(earlier.map(|(key, _)| (*key, consumer)));
         let due = now.plus_millis(service.ack_wait_ms);
         let state = State::InFlight { consumer, since: now, due };
         for (lease, seqs) in claim.held.iter().filter(|_| !is_fenced) {

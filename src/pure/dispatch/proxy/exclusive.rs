@@ -159,7 +159,11 @@ impl Queue {
         if planted(Bug::HolderIgnored) {
             return true;
         }
-        !self.definition.service.exclusive || self.holder_state.active == Some(consumer)
+        if self.definition.service.exclusive {
+            self.holder_state.active == Some(consumer)
+        } else {
+            !self.abandoned.contains_key(&consumer)
+        }
     }
 
     /// The consumers that get events now.
@@ -169,7 +173,9 @@ impl Queue {
 
     /// The standby consumers, in order of arrival.
     pub fn standby(&self) -> impl Iterator<Item = ConsumerIdentity> + '_ {
-        let waits = |consumer: &ConsumerKey| !self.is_active(*consumer);
+        let waits = |consumer: &ConsumerKey| {
+            self.definition.service.exclusive && !self.is_active(*consumer)
+        };
         self.attached.iter().filter(move |(consumer, _)| waits(consumer)).map(|(_, m)| *m)
     }
 

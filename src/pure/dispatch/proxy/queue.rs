@@ -94,6 +94,9 @@ pub(crate) struct Queue {
     /// How many more events of earlier tenures get an attempt recorded at their first delivery.
     pub(crate) heads_to_count: u32,
     pub(crate) attached: BTreeMap<ConsumerKey, ConsumerIdentity>,
+    /// Attached consumers whose client is back on another connection, each with its key there. They get no
+    /// events: a connection through a dead relay is closed only after seconds.
+    pub(crate) abandoned: BTreeMap<ConsumerKey, ConsumerKey>,
     /// Detached consumers that still have events in flight.
     pub(crate) left: BTreeMap<ConsumerKey, ConsumerIdentity>,
     /// The size of `left` after those without events in flight were last removed.
@@ -151,6 +154,7 @@ impl Queue {
             given_back: SeqRanges::new(),
             lease_check: None,
             attached: BTreeMap::new(),
+            abandoned: BTreeMap::new(),
             left: BTreeMap::new(),
             left_pruned: 0,
             holder_state: HolderState::default(),
@@ -220,6 +224,11 @@ impl Queue {
     pub fn leave(&mut self, consumer: ConsumerKey, departure: Departure) {
         let identity = self.attached.remove(&consumer);
         self.turns.remove(consumer);
+        self.abandoned.remove(&consumer);
+        // Its claim may have been a late one, so that the earlier connection is still in use.
+        for (earlier, _) in self.abandoned.extract_if(.., |_, later| *later == consumer) {
+            self.turns.insert(earlier);
+        }
         self.find_active();
         if departure == Departure::LeavesLeases {
             self.left.extend(identity.map(|identity| (consumer, identity)));

@@ -165,6 +165,25 @@ fn an_abandoned_session_keeps_no_events_for_a_client_that_is_back() {
 }
 
 #[test]
+fn an_abandoned_session_gets_no_events_while_its_client_has_another() {
+    let (mut rig, proxy) = Rig::recording(Qos::default(), &[]);
+    rig.join(1, proxy, PUSH);
+    let member = ConsumerIdentity { client: 1, consumer: 7 };
+    let mut claim = wire::Claim::default();
+    claim.identity = member;
+    claim.proxy = proxy;
+    rig.lease_request(2, LeaseRequest::Claim(claim));
+    let consumer = ConsumerId { session: SessionId(2), handle: 7 };
+    let attachment = Attachment::Durable(proxy);
+    rig.ask(Request::Attach { consumer, attachment, mode: PUSH, member, dead_letters: false });
+    rig.publish(&["a", "b"]);
+    assert_eq!(rig.run().0, [(2, 1, 1), (2, 2, 1)]);
+
+    rig.driver.disconnect(SessionId(2), Departure::Returned);
+    assert_eq!(rig.run().0, [(1, 1, 2), (1, 2, 2)]);
+}
+
+#[test]
 fn an_event_that_its_consumer_does_not_claim_goes_again_at_once() {
     let (mut rig, proxy, lease) = crashed_after(RECORDED_MS, Qos::default());
     rig.run();
