@@ -47,6 +47,10 @@ impl Replays {
     }
 
     pub fn published(&mut self, channel: ChannelId, now: Timestamp) {
+        // No supplier waits for these, and the creation of the replay's own proxy causes one.
+        if channel == ChannelId::SYSTEM {
+            return;
+        }
         let before = self.published[0].replace((channel, now));
         if before.is_some_and(|(other, _)| other != channel) {
             self.published[1] = before;
@@ -113,6 +117,7 @@ mod tests {
         let mut now = Timestamp(1);
         OWNERS.into_iter().for_each(|owner| replays.attached(owner, 100_000));
         replays.published(OWN, now);
+        replays.published(ChannelId::SYSTEM, now);
         assert_eq!(replays.allowance(OWN, OWNERS[0], now), None);
         replays.published(ChannelId(2), now);
         replays.published(OWN, now);
