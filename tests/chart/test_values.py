@@ -46,12 +46,18 @@ REFUSED: list[tuple[Json, str]] = [
     ({"securityContext": {"enabled": True}}, "'enabled'"),
     ({"podSecurityContext": {"runAsUser": "1001"}}, "podSecurityContext/runAsUser"),
     ({"fullnameOverride": "1st"}, "must begin with a letter"),
+    ({"fullnameOverride": "a-"}, "not end with a hyphen"),
+    ({"image": {"pullSecrets": [{"name": 12345678}]}}, "pull secret must be text"),
     ({"monitoring": {"enabled": True, "omitAlerts": ["Typo"]}}, "Typo, which is no alert"),
     ({"archive": {"url": "s3://b/p"}}, "needs keys. Set archive.secretName"),
     ({"archive": {"url": "s3://id:key@b/p", "secretName": "s"}}, "without keys"),
     ({"archive": {"url": "file:///archive/a"}}, "needs a volume. Set archive.claimName"),
     ({"archive": {"url": "file:///tmp/a", "claimName": "c"}}, "mounted at /archive"),
     ({"archive": {"url": "file:///archive/../a", "claimName": "c"}}, "mounted at /archive"),
+    (
+        {"archive": {"url": "s3://b", "secretName": "s", "resources": {"limits": {"cpu": "50m"}}}},
+        "archive.resources.requests.cpu is 100m.*above the limit of 50m",
+    ),
     ({"archive": {"keep": 7}}, "archive/keep"),
     ({"archive": {"keep": "7"}}, "archive/keep"),
     ({"archive": {"endpoint": "s3.example.com"}}, "archive/endpoint"),
@@ -72,6 +78,8 @@ ACCEPTED = [
     ("global.imagePullSecrets=pull", '- name: "pull"'),
     ("global.imagePullSecrets={pull}", '- name: "pull"'),
     ("global.imagePullSecrets[0].name=pull", '- name: "pull"'),
+    ("global.imagePullSecrets={,pull}", 'imagePullSecrets:\n        - name: "pull"'),
+    ("fullnameOverride=on", 'app.kubernetes.io/name: "on"'),
     ("nameOverride=events", "serviceName: events-aqueduct-nodes"),
     ("nameOverride=events,monitoring.enabled=true", 'up{job="events-aqueduct/default"} == 0'),
     ("podSecurityContext.runAsUser=1000680000", "runAsUser: 1000680000"),
@@ -164,6 +172,9 @@ class Values(unittest.TestCase):
         self.assertCountEqual(services, ["jobs-shop-nodes", "events-nodes"])
         images = re.findall("image: (.*):", text)
         self.assertEqual(images, ["mirror.example.com/aqueduct"] * 4)
+        only = "--show-only=charts/jobs/templates/maintenance.yaml"
+        text = run("helm", "template", "shop", parent, only, "-f-", stdin=json.dumps(values))
+        self.assertIn("name: jobs-shop-maintenance", text)
         with self.assertRaisesRegex(Failed, "both call their objects aqueduct-shop.*Override"):
             run("helm", "template", "shop", parent)
 
@@ -173,6 +184,16 @@ class Values(unittest.TestCase):
         newer = dict.fromkeys(schema["properties"].keys() - schema["required"] - {"enabled"})
         del newer["global"]
         self.assertEqual(helm("template", "aqueduct", **newer), helm("template", "aqueduct"))
+
+    def test_the_values_of_the_image_may_be_null(self) -> None:
+        image = dict.fromkeys(["tag", "pullPolicy", "pullSecrets"])
+        self.assertEqual(helm("template", "aqueduct", image=image), helm("template", "aqueduct"))
+
+    def test_the_notes_warn_of_scrapes_that_are_too_rare_for_the_alerts(self) -> None:
+        for interval, warns in [("60s", False), ("1m", False), ("61s", True), ("2m", True)]:
+            monitoring = {"enabled": True, "interval": interval}
+            text = helm("install", "aqueduct", "--dry-run=client", monitoring=monitoring)
+            self.assertEqual("WARNING: monitoring.interval" in text, warns, interval)
 
     def test_a_setting_that_is_null_is_not_set(self) -> None:
         default = helm("template", "aqueduct")
@@ -185,6 +206,15 @@ class Values(unittest.TestCase):
         self.assertNotIn("archive", default)
         for archive in (None, {"claimName": "c"}):
             self.assertEqual(helm("template", "aqueduct", maintenance=0, archive=archive), default)
+
+    def test_the_pods_of_the_archive_get_extra_variables_unless_the_archive_sets_them(self) -> None:
+        archive = {"url": "s3://b/p", "secretName": "keys", "caSecretName": "authority"}
+        extra = [{"name": name, "value": f"my-{name}"} for name in ("OTHER", "SSL_CERT_FILE")]
+        for name in ("archive", "maintenance"):
+            only = f"--show-only=templates/{name}.yaml"
+            text = helm("template", "a", only, maintenance=0, archive=archive, extraEnv=extra)
+            self.assertEqual(re.findall("my-.*", text), ["my-OTHER"])
+            self.assertIn("/etc/aqueduct/store/ca.crt", text)
 
     def test_the_archiver_and_the_maintenance_pod_reach_the_same_archive(self) -> None:
         archive = {

@@ -93,7 +93,8 @@ podLabels: {}
 podAnnotations: {}
 # Your service account. Empty: the namespace's default. The pods make no calls to Kubernetes.
 serviceAccountName: ""
-# Further variables of the nodes and the archiver, such as [{name: SSL_CERT_FILE, value: /certs/ca.pem}].
+# Further variables of the nodes, such as [{name: RUST_BACKTRACE, value: "1"}]. The pods that use the archive get
+# them too, but not extraVolumes: the CA of the archive's store goes into archive.caSecretName.
 extraEnv: []
 
 # Further volumes of the nodes, and where they are mounted.
@@ -114,7 +115,7 @@ monitoring:
   enabled: false
   # The labels by which your Prometheus selects those two, such as {release: prometheus}.
   labels: {}
-  # The time between scrapes.
+  # The time between scrapes. Keep it at 1m or less, because some alerts compare the samples of two minutes.
   interval: 15s
   # The alerts to leave out, such as those that you define with other thresholds.
   omitAlerts: []

@@ -14,27 +14,30 @@
 {{- end }}
 {{- end }}
 
-{{/* The next three take the values under archive. They let the archiver and the maintenance pod reach the archive. */}}
+{{/* The next three let the archiver and the maintenance pod reach the archive. */}}
 
-{{/* This one ends inside the list env, which the caller may continue. */}}
+{{/* This one takes all values. It ends inside the list env, which the caller may continue. */}}
 {{- define "aqueduct.archiveEnv" -}}
-{{- with .secretName -}}
+{{- $own := dict "ARCHIVE_URL" (replace "$" "$$" .archive.url) "AWS_REGION" .archive.region "AWS_ENDPOINT_URL" .archive.endpoint
+  "SSL_CERT_FILE" (and .archive.caSecretName "/etc/aqueduct/store/ca.crt") }}
+{{- with .archive.secretName -}}
 envFrom:
   - secretRef: {name: {{ quote . }}}
 {{ end -}}
 env:
-  - {name: ARCHIVE_URL, value: {{ .url | replace "$" "$$" | quote }}}
-  {{- with .region }}
-  - {name: AWS_REGION, value: {{ quote . }}}
+  {{- range $name, $value := $own }}
+  {{- with $value }}
+  - {name: {{ $name }}, value: {{ quote . }}}
   {{- end }}
-  {{- with .endpoint }}
-  - {name: AWS_ENDPOINT_URL, value: {{ quote . }}}
   {{- end }}
-  {{- if .caSecretName }}
-  - {name: SSL_CERT_FILE, value: /etc/aqueduct/store/ca.crt}
+  {{- range .extraEnv }}
+  {{- if not (get $own .name) }}
+  {{- list . | toYaml | nindent 2 }}
+  {{- end }}
   {{- end }}
 {{- end }}
 
+{{/* These two take the values under archive. */}}
 {{- define "aqueduct.archiveMounts" }}
 {{- if .claimName }}
 - {name: archive, mountPath: /archive}

@@ -1,8 +1,8 @@
 {{/* Refuses values that are dangerous in any cluster. */}}
 {{- define "aqueduct.checkValues" }}
 {{- $name := include "aqueduct.name" . }}
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
-  {{- fail (printf "The name %s must begin with a letter, and have at most 52 small letters, digits and hyphens, or Kubernetes makes no pods. Choose another name for the release, or set fullnameOverride." $name) }}
+{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,50}[a-z0-9])?$" $name) }}
+  {{- fail (printf "The name %s must begin with a letter, not end with a hyphen, and have at most 52 small letters, digits and hyphens, or Kubernetes makes no pods. Choose another name for the release, or set fullnameOverride." $name) }}
 {{- end }}
 
 {{- /* The charts of one release share nothing but .Release, so each leaves its name there. */}}
@@ -38,12 +38,9 @@
   {{- end }}
 {{- end }}
 
-{{- range $kind := list "cpu" "memory" }}
-  {{- $request := dig "requests" $kind 0 $.Values.resources }}
-  {{- $limit := dig "limits" $kind $request $.Values.resources }}
-  {{- if gt (include "aqueduct.thousandths" $request | int64) (include "aqueduct.thousandths" $limit | int64) }}
-    {{- fail (printf "resources.requests.%s is %v, which is above the limit of %v. Raise resources.limits.%s, or lower the request." $kind $request $limit $kind) }}
-  {{- end }}
+{{- include "aqueduct.checkResources" (list "resources" .Values.resources) }}
+{{- if (.Values.archive).url }}
+  {{- include "aqueduct.checkResources" (list "archive.resources" .Values.archive.resources) }}
 {{- end }}
 
 {{- $grace := include "aqueduct.text" (dig "shutdown_grace_ms" 5000 .Values.settings) }}
@@ -67,6 +64,17 @@
 {{- range .Values.extraEnv }}
   {{- if or (hasPrefix "AQUEDUCT_" .name) (has .name (list "POD" "NAMESPACE" "DOMAIN")) }}
     {{- fail (printf "extraEnv has %s, which is the chart's to set. Give a node's settings under settings." .name) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes the name of a container's resources, and their value. Refuses a request above its limit. */}}
+{{- define "aqueduct.checkResources" }}
+{{- range $kind := list "cpu" "memory" }}
+  {{- $request := dig "requests" $kind 0 (last $) }}
+  {{- $limit := dig "limits" $kind $request (last $) }}
+  {{- if gt (include "aqueduct.thousandths" $request | int64) (include "aqueduct.thousandths" $limit | int64) }}
+    {{- fail (printf "%s.requests.%s is %v, which is above the limit of %v. Raise that limit, or lower the request." (first $) $kind $request $limit) }}
   {{- end }}
 {{- end }}
 {{- end }}
@@ -111,11 +119,11 @@
 {{- end }}
 
 {{/*
-Takes a name and a value that must be text. YAML reads 012 as 10, 1.10 as 1.1, and off as false.
+Takes a name and a value that must be text, or null. YAML reads 012 as 10, 1.10 as 1.1, and off as false.
 Only --set makes an int64, and it keeps the digits.
 */}}
 {{- define "aqueduct.checkText" }}
-{{- if not (has (kindOf (last .)) (list "string" "int64")) }}
+{{- if not (has (kindOf (last .)) (list "string" "int64" "invalid")) }}
   {{- fail (printf "%s must be text, but was read as %s. Put it in quotes, or use --set-string." (first .) (toJson (last .))) }}
 {{- end }}
 {{- end }}

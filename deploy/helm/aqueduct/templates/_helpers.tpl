@@ -21,7 +21,7 @@
 }}
 {{- $labels := merge (include "aqueduct.label" $ | fromYaml) (default dict $more.labels) (default dict $.Values.commonLabels) $ofHelm -}}
 metadata:
-  name: {{ include "aqueduct.name" $ }}{{ index . 1 }}
+  name: {{ print (include "aqueduct.name" $) (index . 1) | toYaml }}
   namespace: {{ include "aqueduct.namespace" $ | quote }}
   labels:
     {{- toYaml $labels | nindent 4 }}
@@ -41,8 +41,8 @@ It has no version, which would restart the nodes at every change of the chart.
 {{- $instance := dict "app.kubernetes.io/instance" $.Release.Name -}}
 metadata:
   labels:
-    {{- merge $name $.Values.podLabels (default dict $.Values.commonLabels) $instance | toYaml | nindent 4 }}
-  {{- with merge dict $.Values.podAnnotations (default dict $.Values.commonAnnotations) }}
+    {{- merge $name (default dict $.Values.podLabels) (default dict $.Values.commonLabels) $instance | toYaml | nindent 4 }}
+  {{- with merge dict (default dict $.Values.podAnnotations) (default dict $.Values.commonAnnotations) }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -74,7 +74,7 @@ The one label that selects a release's pods. The selector of a StatefulSet canno
 the plain manifest has always been this label alone. So its value tells the releases apart.
 */}}
 {{- define "aqueduct.label" -}}
-app.kubernetes.io/name: {{ include "aqueduct.name" . }}
+app.kubernetes.io/name: {{ include "aqueduct.name" . | toYaml }}
 {{- end }}
 
 {{- define "aqueduct.tokens" -}}
@@ -105,12 +105,13 @@ securityContext:
   {{- include "aqueduct.overlay" (list $security .Values.podSecurityContext) | nindent 2 }}
 {{- $shared := (.Values.global).imagePullSecrets | default list }}
 {{- $secrets := list }}
-{{- range concat .Values.image.pullSecrets (ternary $shared (list $shared) (kindIs "slice" $shared)) }}
+{{- range concat (default list .Values.image.pullSecrets) (ternary $shared (list $shared) (kindIs "slice" $shared)) }}
 {{- if kindIs "map" . }}{{ $secrets = append $secrets .name }}{{ else }}{{ $secrets = append $secrets . }}{{ end }}
 {{- end }}
-{{- with uniq $secrets }}
+{{- with compact $secrets | uniq }}
 imagePullSecrets:
   {{- range . }}
+  {{- include "aqueduct.checkText" (list "The name of a pull secret" .) }}
   - name: {{ quote . }}
   {{- end }}
 {{- end }}
@@ -123,7 +124,7 @@ imagePullSecrets:
 
 {{/* What their containers have in common. */}}
 {{- define "aqueduct.container" -}}
-{{- $tag := toString .Values.image.tag | default .Chart.AppVersion | trimPrefix "@" }}
+{{- $tag := ternary "" (toString .Values.image.tag) (kindIs "invalid" .Values.image.tag) | default .Chart.AppVersion | trimPrefix "@" }}
 {{- $resources := deepCopy .Values.resources }}
 {{- with dig "limits" "memory" "" $resources }}
 {{- $resources = merge $resources (dict "requests" (dict "memory" .)) }}

@@ -46,15 +46,12 @@ spec:
             {{- if $archive.cloudCredentials }}
             - --cloud-credentials
             {{- end }}
-          {{- include "aqueduct.archiveEnv" $archive | nindent 10 }}
+          {{- include "aqueduct.archiveEnv" .Values | nindent 10 }}
             - name: AQUEDUCT_SERVERS
               value: {{ join "," $servers }}
             - {name: AQUEDUCT_TOKEN_FILE, value: /etc/aqueduct/tokens/client.token}
             {{- if .Values.tls.enabled }}
             - {name: AQUEDUCT_CA_FILE, value: /etc/aqueduct/tls/ca.crt}
-            {{- end }}
-            {{- with .Values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
             {{- end }}
           volumeMounts:
             - {name: tokens, mountPath: /etc/aqueduct/tokens, readOnly: true}

@@ -26,8 +26,8 @@ spec:
     - name: aqueduct
       {{- include "aqueduct.container" . | nindent 6 }}
       command: [sleep, infinity]
-      {{- with $archive }}
-      {{- include "aqueduct.archiveEnv" . | nindent 6 }}
+      {{- if $archive }}
+      {{- include "aqueduct.archiveEnv" .Values | nindent 6 }}
       {{- end }}
       volumeMounts:
         - {name: data, mountPath: /var/lib/aqueduct}
