@@ -120,7 +120,10 @@ impl Cluster {
     /// Replaces nodes with damaged disks, even if the damage is undetected: removes each, then
     /// joins a fresh disk. Returns false on failure.
     pub async fn replace_damaged(&self, longest: Duration) -> bool {
-        for slot in self.damaged() {
+        let mut damaged = self.damaged();
+        // A leader refuses to remove a running voter if too few of the others run.
+        damaged.sort_by_key(|slot| self.is_up(*slot));
+        for slot in damaged {
             let node = self.id(slot);
             if !self.leave(slot, longest).await {
                 return false;
