@@ -184,6 +184,33 @@ fn an_abandoned_session_gets_no_events_while_its_client_has_another() {
 }
 
 #[test]
+fn a_pull_that_waits_in_an_abandoned_session_gets_no_events() {
+    let (mut rig, proxy) = Rig::recording(Qos::default(), &[]);
+    let pull =
+        wire::Pull { request: 1, consumer: 7, events_max: 1, bytes_max: 1000, wait_ms: 1000 };
+    let pull = || LeaseRequest::Pull(PullLeased::new(pull, LeaseTerms::default()));
+    rig.join(1, proxy, Mode::Pull);
+    rig.lease_request(1, pull());
+    assert_eq!(rig.run().0, []);
+
+    let member = ConsumerIdentity { client: 1, consumer: 7 };
+    let mut claim = wire::Claim::default();
+    claim.identity = member;
+    claim.proxy = proxy;
+    claim.pulls = true;
+    rig.lease_request(2, LeaseRequest::Claim(claim));
+    let consumer = ConsumerId { session: SessionId(2), handle: 7 };
+    let attachment = Attachment::Durable(proxy);
+    let mode = Mode::Pull;
+    rig.ask(Request::Attach { consumer, attachment, mode, member, dead_letters: false });
+    rig.publish(&["a"]);
+    assert_eq!(rig.run().0, []);
+
+    rig.lease_request(2, pull());
+    assert_eq!(rig.run().0, [(2, 1, 1)]);
+}
+
+#[test]
 fn an_event_that_its_consumer_does_not_claim_goes_again_at_once() {
     let (mut rig, proxy, lease) = crashed_after(RECORDED_MS, Qos::default());
     rig.run();
