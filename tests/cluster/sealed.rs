@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::backup::copies::{back_up, restore_into};
 use crate::bridge::{add, caught_up, until_bridge};
-use crate::filters::steps::{fails, ledger, publish, run, times_out_refused, until};
+use crate::filters::steps::{fails, ledger, publish, run, until};
 use crate::http::client::Http;
 use crate::support::{CLIENT_TOKEN, Cluster, both, cluster_beside, secured_cluster};
 use crate::webhooks::receiver::Receiver;
@@ -164,7 +164,7 @@ async fn a_quota_counts_a_sealed_backlog_and_trims_a_sealed_history_to_its_limit
     let limit = bytes / 2;
     run(&cluster, &format!("quota set team --channels default --max-bytes {limit} --yes")).await;
     until(&cluster, "quota ls", json!({"quotas": [{"used": {"bytes": bytes}}]})).await;
-    times_out_refused(&cluster, "pub default more --timeout 2", "quota 'team'").await;
+    fails(&cluster, "pub default more --timeout 2", 3, "quota 'team'").await;
 
     run(&cluster, "proxy purge default away --yes").await;
     let retained = |status: &Value| status["channels"][0]["retained_bytes"].as_u64().unwrap();
@@ -380,7 +380,7 @@ async fn a_backup_says_if_a_short_disk_has_left_removed_bodies_in_it() {
     fs::write(cluster.path("node.toml"), settings + "free_space_floor = \"1000TiB\"\n").unwrap();
     cluster.local.nodes[0].kill().await.unwrap();
     cluster.local.nodes[0].restart().await.unwrap();
-    times_out_refused(&cluster, "pub default more --timeout 5", "storage_failed").await;
+    fails(&cluster, "pub default more --timeout 5", 3, "storage_failed").await;
     run(&cluster, "jobs cancel default jobs 500").await;
     let report = run(&cluster, &backup).await.remove(0);
     assert!(has(report["file"].as_str().unwrap().as_ref(), &note(500)));

@@ -147,7 +147,8 @@ pub struct PublishOptions {
     pub first_sequence: Option<u64>,
     /// The time limit for opening the lane, and for each event. After it,
     /// [`PublishError`](super::PublishError) says whether the event was refused or its outcome is
-    /// unknown. Default: 30 s.
+    /// unknown. If a refused event is being sent again at that moment, the client waits for that
+    /// answer, for up to half this time and at most 1 s. Default: 30 s.
     pub deadline: Duration,
     /// Whether a missed deadline fails the lane and all later events. By default the event's
     /// sequence is skipped permanently and later events continue, so a repeated run cannot fill the

@@ -30,17 +30,6 @@ pub async fn fails(cluster: &Cluster, line: &str, exit: i32, cause: &str) {
     assert!(both(&output).contains(cause), "{line}: no {cause:?} in {}", both(&output));
 }
 
-/// Runs a `pub` that must be refused for `cause` until its timeout. If the timeout ends while a retry
-/// waits for its answer, the outcome is rightly unknown, and a second run must show the refusal.
-pub async fn times_out_refused(cluster: &Cluster, line: &str, cause: &str) {
-    let output = cluster.run(&words(line)).await;
-    assert!(both(&output).contains(cause), "{line}: no {cause:?} in {}", both(&output));
-    match output.status.code() {
-        Some(2) => fails(cluster, line, 3, cause).await,
-        exit => assert_eq!(exit, Some(3), "{line}: {}", both(&output)),
-    }
-}
-
 /// Whether `actual` has all that `expected` has; objects may have more fields.
 pub fn includes(actual: &Value, expected: &Value) -> bool {
     match expected {

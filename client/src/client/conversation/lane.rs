@@ -33,6 +33,9 @@ use crate::wire::{AckRun, EventsBlock, EventsBlockBuilder, ExpiredOnArrival};
 /// An idle open lane sends a keepalive at this interval, so that it does not expire.
 const KEEPALIVE_EVERY: Duration = Duration::from_millis(limits::LANE_SPARE_MS / 2);
 
+/// The longest wait past an event's deadline for the answer to a retry.
+const LAST_ANSWER_WAIT: Duration = Duration::from_secs(1);
+
 /// An event that waits for its answer.
 #[derive(Debug)]
 struct Pending {
@@ -458,9 +461,19 @@ impl Lane {
         self.failed = Some(rejection);
     }
 
+    /// When an event is given up. A server that has just refused it will soon answer its retry too,
+    /// and without that answer a certain refusal would be reported as unknown.
+    fn give_up_at(&self, pending: &Pending) -> Duration {
+        if self.awaits() && self.hindrance().is_some() {
+            pending.deadline.saturating_add(LAST_ANSWER_WAIT.min(self.options.deadline / 2))
+        } else {
+            pending.deadline
+        }
+    }
+
     /// Reports the events whose deadline has passed.
     pub fn tick(&mut self, now: Duration) {
-        let due = self.queue.iter().take_while(|pending| pending.deadline <= now).count();
+        let due = self.queue.iter().take_while(|pending| self.give_up_at(pending) <= now).count();
         if due > 0 {
             let reason = self.flow.last_refusal().cloned().unwrap_or_else(|| {
                 let message = format!("no answer within {:?}", self.options.deadline);
@@ -498,7 +511,7 @@ impl Lane {
                 .filter(|_| self.failed.is_none())
                 .map(|last_sent| last_sent + KEEPALIVE_EVERY);
         };
-        let deadline = Some(front.deadline).filter(|at| *at < Duration::MAX);
+        let deadline = Some(self.give_up_at(front)).filter(|at| *at < Duration::MAX);
         deadline.into_iter().chain(self.flow.resume_at()).min()
     }
 

@@ -9,6 +9,7 @@
 //! | pauses are bounded, nothing spins | `World::run` counts |
 
 mod consumers;
+mod deadlines;
 mod faults;
 mod filters;
 mod gaps;
