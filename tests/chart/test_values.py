@@ -48,6 +48,7 @@ REFUSED: list[tuple[Json, str]] = [
     ({"fullnameOverride": "1st"}, "must begin with a letter"),
     ({"fullnameOverride": "a-"}, "not end with a hyphen"),
     ({"image": {"pullSecrets": [{"name": 12345678}]}}, "pull secret must be text"),
+    ({"global": {"imagePullSecrets": [{"nam": "pull"}]}}, "imagePullSecrets has the keys .nam"),
     ({"monitoring": {"enabled": True, "omitAlerts": ["Typo"]}}, "Typo, which is no alert"),
     ({"archive": {"url": "s3://b/p"}}, "needs keys. Set archive.secretName"),
     ({"archive": {"url": "s3://id:key@b/p", "secretName": "s"}}, "without keys"),

@@ -94,7 +94,8 @@ podAnnotations: {}
 # Your service account. Empty: the namespace's default. The pods make no calls to Kubernetes.
 serviceAccountName: ""
 # Further variables of the nodes, such as [{name: RUST_BACKTRACE, value: "1"}]. The pods that use the archive get
-# them too, but not extraVolumes: the CA of the archive's store goes into archive.caSecretName.
+# them too. There, archive.url, region, endpoint and caSecretName take precedence over ARCHIVE_URL, AWS_REGION,
+# AWS_ENDPOINT_URL and SSL_CERT_FILE. Those pods do not get extraVolumes, so put the store's CA into archive.caSecretName.
 extraEnv: []
 
 # Further volumes of the nodes, and where they are mounted.

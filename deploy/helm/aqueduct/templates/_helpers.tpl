@@ -106,7 +106,13 @@ securityContext:
 {{- $shared := (.Values.global).imagePullSecrets | default list }}
 {{- $secrets := list }}
 {{- range concat (default list .Values.image.pullSecrets) (ternary $shared (list $shared) (kindIs "slice" $shared)) }}
-{{- if kindIs "map" . }}{{ $secrets = append $secrets .name }}{{ else }}{{ $secrets = append $secrets . }}{{ end }}
+  {{- if not (kindIs "map" .) }}
+    {{- $secrets = append $secrets . }}
+  {{- else if and . (not (hasKey . "name")) }}
+    {{- fail (printf "An entry of global.imagePullSecrets has the keys %v. Give the secret's name, or {name: NAME}." (keys . | sortAlpha)) }}
+  {{- else }}
+    {{- $secrets = append $secrets .name }}
+  {{- end }}
 {{- end }}
 {{- with compact $secrets | uniq }}
 imagePullSecrets:
