@@ -106,10 +106,15 @@ impl Transaction {
         self.publish(channel, event)
     }
 
-    /// Sets how long [`Client::transact`] tries. Default: 30 s.
+    /// Sets how long [`Client::transact`] tries. Default: 30 s. A retry that is in flight at that
+    /// moment may take longer, as with [`PublishOptions::deadline`](super::PublishOptions::deadline).
     pub fn deadline(&mut self, deadline: Duration) -> &mut Transaction {
         self.deadline = Some(deadline);
         self
+    }
+
+    pub(super) fn time_limit(&self) -> Duration {
+        self.deadline.unwrap_or(DEADLINE)
     }
 
     /// Keeps trying until the deadline after a [retryable](Code::retryable) refusal, such as `channel_full`.
@@ -175,7 +180,7 @@ pub(super) async fn commit(
     transaction: &Transaction,
 ) -> Result<Committed, TransactionError> {
     let message = transaction.message()?;
-    let deadline = shared.now().saturating_add(transaction.deadline.unwrap_or(DEADLINE));
+    let deadline = shared.now().saturating_add(transaction.time_limit());
     let (answer, answered) = oneshot::channel();
     let request = shared.lock().conversation.transact(message, transaction, deadline, answer);
     let _queued = Queued { shared, request };

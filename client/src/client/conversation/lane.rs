@@ -25,6 +25,7 @@ use std::time::Duration;
 pub use polls::PollToAnswer;
 use polls::Polls;
 
+use super::deadline::last_answer_wait;
 use super::lane_flow::{Flow, Sent};
 use crate::client::{AckRange, PublishOptions, PublishOutcome};
 use crate::types::{Code, EventBytes, LaneId, Name, Rejection, limits};
@@ -32,9 +33,6 @@ use crate::wire::{AckRun, EventsBlock, EventsBlockBuilder, ExpiredOnArrival};
 
 /// An idle open lane sends a keepalive at this interval, so that it does not expire.
 const KEEPALIVE_EVERY: Duration = Duration::from_millis(limits::LANE_SPARE_MS / 2);
-
-/// The longest wait past an event's deadline for the answer to a retry.
-const LAST_ANSWER_WAIT: Duration = Duration::from_secs(1);
 
 /// An event that waits for its answer.
 #[derive(Debug)]
@@ -83,6 +81,8 @@ pub struct Lane {
     accepted_high: u64,
     accepted_through: u64,
     maybe_through: u64,
+    /// The highest sequence that had been sent when a retryable rejection last came.
+    refused_through: u64,
     /// The lane's last sequence when this publisher first opened it.
     earlier_through: u64,
     /// The publishes in flight on the current connection.
@@ -123,6 +123,7 @@ impl Lane {
             accepted_high: 0,
             accepted_through: 0,
             maybe_through: 0,
+            refused_through: 0,
             earlier_through: 0,
             flow: Flow::default(),
             last_sent: None,
@@ -283,7 +284,8 @@ impl Lane {
         let mut block = EventsBlockBuilder::sized_for(waiting.clone().map(|next| &next.event));
         let mut bytes = 0;
         for pending in waiting {
-            if bytes >= frame_bytes || !block.has_room(&pending.event) {
+            // An overdue event stays queued while an earlier one waits for its last answer.
+            if bytes >= frame_bytes || !block.has_room(&pending.event) || pending.deadline <= now {
                 break;
             }
             bytes += pending.event.len();
@@ -378,6 +380,7 @@ impl Lane {
                 if rejection.quota().is_some() && !self.refuses_when_full {
                     self.flow.narrow();
                 }
+                self.refused_through = self.maybe_through;
                 self.flow.refused(rest.first_sequence, rejection, now, &mut pause);
             }
             Code::EventTooLarge | Code::BadRequest | Code::Echo => {
@@ -461,11 +464,11 @@ impl Lane {
         self.failed = Some(rejection);
     }
 
-    /// When an event is given up. A server that has just refused it will soon answer its retry too,
-    /// and without that answer a certain refusal would be reported as unknown.
-    fn give_up_at(&self, pending: &Pending) -> Duration {
-        if self.awaits() && self.hindrance().is_some() {
-            pending.deadline.saturating_add(LAST_ANSWER_WAIT.min(self.options.deadline / 2))
+    /// When the event at `place` in the queue is given up.
+    fn give_up_at(&self, place: usize, pending: &Pending) -> Duration {
+        let retried_through = self.refused_through.min(self.flow.in_flight_through());
+        if self.base + place as u64 <= retried_through {
+            pending.deadline.saturating_add(last_answer_wait(self.options.deadline))
         } else {
             pending.deadline
         }
@@ -473,7 +476,8 @@ impl Lane {
 
     /// Reports the events whose deadline has passed.
     pub fn tick(&mut self, now: Duration) {
-        let due = self.queue.iter().take_while(|pending| self.give_up_at(pending) <= now).count();
+        let is_due = |(place, pending): &(usize, &Pending)| self.give_up_at(*place, pending) <= now;
+        let due = self.queue.iter().enumerate().take_while(is_due).count();
         if due > 0 {
             let reason = self.flow.last_refusal().cloned().unwrap_or_else(|| {
                 let message = format!("no answer within {:?}", self.options.deadline);
@@ -511,7 +515,7 @@ impl Lane {
                 .filter(|_| self.failed.is_none())
                 .map(|last_sent| last_sent + KEEPALIVE_EVERY);
         };
-        let deadline = Some(self.give_up_at(front)).filter(|at| *at < Duration::MAX);
+        let deadline = Some(self.give_up_at(0, front)).filter(|at| *at < Duration::MAX);
         deadline.into_iter().chain(self.flow.resume_at()).min()
     }
 

@@ -262,6 +262,11 @@ impl Flow {
         if self.open && self.draining.is_none() { self.paused_until } else { None }
     }
 
+    /// The last sequence in flight, or 0 if there is none.
+    pub(super) fn in_flight_through(&self) -> u64 {
+        self.in_flight.back().map_or(0, |sent| sent.first_sequence + u64::from(sent.count) - 1)
+    }
+
     /// Whether the server owes an answer.
     pub fn awaits(&self) -> bool {
         !self.in_flight.is_empty()

@@ -29,6 +29,7 @@
 //! Sockets, encoding and waiting are in [`crate::client`]; filtering is in the server.
 
 mod consumer;
+mod deadline;
 mod fetch;
 mod lane;
 mod lane_flow;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::Conversation;
+use super::deadline::last_answer_wait;
 use super::messages::too_old;
 use crate::client::{Committed, Transaction, TransactionError};
 use crate::types::{Code, Rejection, Seq, SeqRanges};
@@ -30,6 +31,8 @@ struct Open {
     versions: Vec<(u32, Seq)>,
     caller: Caller,
     deadline: Duration,
+    /// By how much the deadline moves for a retry in flight. `None` once it has moved.
+    last_answer_wait: Option<Duration>,
     waits_for_room: bool,
     not_before: Duration,
     /// The attempts that were sent and not certainly refused.
@@ -68,12 +71,26 @@ impl Transactions {
     /// Fails the transactions whose deadline has passed.
     pub fn tick(&mut self, now: Duration) {
         while let Some(&(_, request)) = self.deadlines.first().filter(|(due, _)| *due <= now) {
+            if self.wait_for_last_answer(request) {
+                continue;
+            }
             let refusal = self.open.get_mut(&request).and_then(|open| open.last_refusal.take());
             let silence =
                 Rejection::new(Code::NoLeader, "no leader has answered the transaction in time")
                     .hint("check the addresses, and the cluster's status");
             self.fail(request, refusal.unwrap_or_else(|| silence.into()));
         }
+    }
+
+    /// Moves the deadline once, if a retry after a refusal is in flight. Returns whether it did.
+    fn wait_for_last_answer(&mut self, request: u64) -> bool {
+        let Some(open) = self.open.get_mut(&request) else { return false };
+        let is_retried = open.refusals > 0 && !self.unsent.contains(&(open.not_before, request));
+        let Some(wait) = open.last_answer_wait.take_if(|_| is_retried) else { return false };
+        self.deadlines.remove(&(open.deadline, request));
+        open.deadline = open.deadline.saturating_add(wait);
+        self.deadlines.insert((open.deadline, request));
+        true
     }
 
     pub fn wake_at(&self, is_connected: bool) -> Option<Duration> {
@@ -106,6 +123,7 @@ impl Conversation {
             versions: transaction.versions.clone(),
             caller,
             deadline,
+            last_answer_wait: Some(last_answer_wait(transaction.time_limit())),
             waits_for_room: transaction.waits_for_room,
             not_before: Duration::ZERO,
             unanswered: 0,
@@ -194,7 +212,8 @@ impl Conversation {
             code,
             Code::NoLeader | Code::TenureLost | Code::ShuttingDown | Code::Quarantined
         );
-        if !(needs_leader || (open.waits_for_room && code.retryable())) {
+        let is_overdue = open.last_answer_wait.is_none();
+        if is_overdue || !(needs_leader || (open.waits_for_room && code.retryable())) {
             return all.fail(request, error);
         }
         all.unsent.remove(&(open.not_before, request));

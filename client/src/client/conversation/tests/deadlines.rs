@@ -1,10 +1,12 @@
-//! Tests of an event whose deadline passes while a retry of it waits for its answer.
+//! Tests of an event or a transaction whose deadline passes while a retry of it waits for its answer.
 
-use super::{Duration, LaneId, MS, PublishOutcome, event};
-use crate::client::PublishOptions;
+use tokio::sync::oneshot;
+
+use super::{Conversation, Duration, LaneId, MS, PublishOutcome, event, options, welcome};
 use crate::client::conversation::lane::Lane;
+use crate::client::{PublishOptions, Transaction};
 use crate::types::{Code, Name, Rejection};
-use crate::wire::{AckRun, LaneOpened};
+use crate::wire::{AckRun, LaneOpened, Transact, Transacted};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -84,4 +86,55 @@ fn a_retry_whose_connection_is_lost_after_the_deadline_is_unknown_at_once() {
 fn a_first_attempt_without_an_answer_is_unknown_at_the_deadline() {
     let mut lane = sending(SECOND);
     assert!(matches!(outcome_at(&mut lane, SECOND), Some(PublishOutcome::Unknown(_))));
+}
+
+#[test]
+fn a_refusal_of_an_earlier_event_does_not_extend_a_first_attempt() {
+    let mut lane = sending(SECOND);
+    refuse(&mut lane, MS);
+    assert!(matches!(outcome_at(&mut lane, SECOND), Some(PublishOutcome::Refused(_))));
+    lane.push(event(2), SECOND, SECOND);
+    while lane.say(SECOND).is_some() {}
+    assert!(matches!(outcome_at(&mut lane, SECOND * 2), Some(PublishOutcome::Unknown(_))));
+}
+
+#[test]
+fn an_event_behind_a_retry_is_not_sent_after_its_deadline() {
+    let mut lane = sending(SECOND);
+    refuse(&mut lane, MS);
+    lane.push(event(2), MS, MS);
+    assert!(lane.say_at_most(1, SECOND - MS).is_some());
+    let late = SECOND + MS * 100;
+    assert_eq!(outcome_at(&mut lane, late), None);
+    assert_eq!(lane.say(late), None);
+    assert!(matches!(outcome_at(&mut lane, SECOND * 2), Some(PublishOutcome::Unknown(_))));
+    assert!(matches!(lane.report().unwrap().fate, PublishOutcome::Refused(_)));
+}
+
+#[test]
+fn a_transaction_waits_a_limited_time_for_the_answer_to_its_last_retry() {
+    let deadline = MS * 200;
+    for is_answered in [true, false] {
+        let mut transaction = Transaction::new();
+        transaction.deadline(deadline).wait_for_room();
+        let mut conversation = Conversation::new(options(), 7, Duration::ZERO);
+        conversation.connected("a:1", welcome(), Duration::ZERO);
+        let (caller, mut answer) = oneshot::channel();
+        let request = conversation.transact(Transact::default(), &transaction, deadline, caller);
+        let refused = Some(Rejection::new(Code::ChannelFull, "the channel is full"));
+        let refusal = Transacted { request, refused, ..Transacted::default() };
+        assert!(conversation.transmit(MS).is_some());
+        conversation.message(refusal.clone().into(), MS);
+        assert!(conversation.transmit(deadline - MS).is_some());
+
+        conversation.tick(MS * 299);
+        assert!(answer.try_recv().is_err(), "it is given up before its answer");
+        if is_answered {
+            conversation.message(refusal.into(), MS * 299);
+        } else {
+            conversation.tick(MS * 300);
+        }
+        let error = answer.try_recv().unwrap().unwrap_err();
+        assert_eq!((error.rejection.code, error.is_unknown), (Code::ChannelFull, !is_answered));
+    }
 }
