@@ -49,6 +49,7 @@ REFUSED: list[tuple[Json, str]] = [
     ({"fullnameOverride": "a-"}, "not end with a hyphen"),
     ({"image": {"pullSecrets": [{"name": 12345678}]}}, "pull secret must be text"),
     ({"global": {"imagePullSecrets": [{"nam": "pull"}]}}, "imagePullSecrets has the keys .nam"),
+    ({"global": {"imagePullSecrets": "a,b"}}, "not the name of a secret"),
     ({"monitoring": {"enabled": True, "omitAlerts": ["Typo"]}}, "Typo, which is no alert"),
     ({"archive": {"url": "s3://b/p"}}, "needs keys. Set archive.secretName"),
     ({"archive": {"url": "s3://id:key@b/p", "secretName": "s"}}, "without keys"),

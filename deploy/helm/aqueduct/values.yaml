@@ -128,11 +128,12 @@ archive:
   # How far back a restore must reach, such as 7d or 36h. Empty: nothing is ever deleted.
   keep: ""
   # Your secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
-  # All its keys become variables, so it can also hold AWS_ALLOW_HTTP.
+  # All its keys become variables.
   secretName: ""
   # The bucket's region, such as eu-west-1.
   region: ""
   # The address of a store other than Amazon's, such as https://s3.example.com.
+  # An address with http:// also needs the variable AWS_ALLOW_HTTP=true, in that secret or in extraEnv.
   endpoint: ""
   # Your secret with the key ca.crt, which the store is verified against. Empty: the public authorities.
   caSecretName: ""

@@ -118,6 +118,9 @@ securityContext:
 imagePullSecrets:
   {{- range . }}
   {{- include "aqueduct.checkText" (list "The name of a pull secret" .) }}
+  {{- if regexMatch "[][, ]" (toString .) }}
+    {{- fail (printf "The pull secret %s is not the name of a secret. Give a list of names, such as {a,b} with --set." (toJson .)) }}
+  {{- end }}
   - name: {{ quote . }}
   {{- end }}
 {{- end }}
