@@ -86,6 +86,7 @@ mod tls_clients;
 mod traffic;
 mod transactions;
 mod types;
+mod unknown_outcomes;
 mod upgrade;
 mod users;
 mod webhooks;

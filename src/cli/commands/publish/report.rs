@@ -15,6 +15,10 @@ use crate::support::exit::{Exit, Failure};
 use crate::support::output;
 use crate::types::{Code, EventBytes, EventQos, LaneId, Rejection};
 
+const LOOK_FIRST: &str = "the last attempt has no certain answer, so check the cluster's status, and \
+    look for the event in the channel before you send it again; within dedup_window, an event \
+    with an id is safe to repeat";
+
 /// The outcomes of one run of `pub` or `serve`.
 pub struct Report {
     format: Format,
@@ -138,11 +142,11 @@ impl Report {
                 }
                 PublishOutcome::Refused(rejection) => {
                     self.refused += count;
-                    self.note_failure(position, "was not published", rejection);
+                    self.note_failure(position, false, rejection);
                 }
                 PublishOutcome::Unknown(rejection) => {
                     self.unknown += count;
-                    self.note_failure(position, "may or may not have been published", rejection);
+                    self.note_failure(position, true, rejection);
                 }
             }
         }
@@ -156,13 +160,29 @@ impl Report {
         }
     }
 
-    fn note_failure(&mut self, position: Option<InputPosition>, fate: &str, rejection: &Rejection) {
+    fn note_failure(
+        &mut self,
+        position: Option<InputPosition>,
+        is_unknown: bool,
+        rejection: &Rejection,
+    ) {
         let mut failure = Failure::from(rejection.clone());
+        let fate =
+            if is_unknown { "may or may not have been published" } else { "was not published" };
+        // The rejection may be that of an earlier attempt, whose hint is to send the event again.
+        if is_unknown && rejection.code.retryable() {
+            failure.hint = LOOK_FIRST.into();
+        }
         if let (Code::NoLeader, Some(outage)) = (rejection.code, &self.outage) {
             failure.message = format!("{} ({outage})", failure.message);
         }
         match position {
-            None => self.failures = vec![failure],
+            None => {
+                if is_unknown {
+                    failure.message = format!("an event {fate}: {}", failure.message);
+                }
+                self.failures = vec![failure];
+            }
             Some(_) if self.has_failure_like(&failure) => {}
             Some(position) => {
                 // Every failure ends the run, except a gap that an earlier run left in the lane.
