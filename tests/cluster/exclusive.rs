@@ -139,3 +139,29 @@ async fn no_token_has_two_holders_while_leaders_and_consumers_go() {
     cluster.restart(killed).await;
     cluster.audit().await;
 }
+
+#[tokio::test]
+async fn a_holder_that_does_not_pull_is_replaced_once_its_connection_is_silent() {
+    let cluster = crate::support::cluster(1, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w", "--qos", "exclusive_consumer=true"]).await;
+    let durable = || SubscribeOptions::durable(Name::new("w").expect("a name"));
+    let heard = client(&cluster, "heard").await;
+    let holder = heard.puller(Name::default_channel(), durable()).await.expect("attach");
+    // Without pings, a client looks like one whose host has lost power.
+    let never = Duration::MAX;
+    let options = Options {
+        ping_after: never,
+        silence_timeout: never,
+        ..Options::new(cluster.local.servers())
+    };
+    let silent = Client::connect(options).await.expect("connect");
+    let _next = silent.puller(Name::default_channel(), durable()).await.expect("attach");
+    let last = client(&cluster, "last").await;
+    let mut standby = consumer(&last).await;
+    cluster.lines(&["pub", "default", "one"]).await;
+
+    let none = tokio::time::timeout(Duration::from_secs(3), standby.next_batch()).await;
+    assert!(none.is_err(), "a holder that pings may pause: {none:?}");
+    drop(holder);
+    assert!(take(&mut standby, 1).await.contains_key(&1));
+}

@@ -116,7 +116,7 @@ pub const PULLS_PER_CONSUMER_MAX: usize = 64;
 /// time.
 pub const OWN_PROXY_IDLE_MS: u64 = 300_000;
 /// How long a new leader waits for the holder of an exclusive proxy, counted from when a standby
-/// attaches.
+/// attaches. A holder without leases or demand may also be silent for this long.
 pub const HOLDER_RETURN_MS: u64 = 2_000;
 /// Keys with waiting events among which a proxy with `fair_by_key` chooses. At the limit it reads
 /// no further ahead, until the events of some key are delivered.

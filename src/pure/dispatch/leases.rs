@@ -182,6 +182,12 @@ impl Dispatcher {
         self.wake(consumer);
     }
 
+    /// Reports that a consumer's connection has fallen silent, or is heard again.
+    pub fn set_silent(&mut self, consumer: ConsumerKey, is_silent: bool) {
+        self.consumers.set_silent(consumer, is_silent);
+        self.wake(consumer);
+    }
+
     /// Whether a consumer of this proxy has events in flight.
     pub fn has_events(&self, proxy: ProxyId, consumer: ConsumerKey) -> bool {
         let mut window = self.queues.get(&proxy).into_iter().flat_map(|queue| queue.window.iter());

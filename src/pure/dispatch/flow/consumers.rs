@@ -25,6 +25,8 @@ struct Consumer {
     worker_deadline: Option<Timestamp>,
     /// It gets no events, because the leader is about to hand over.
     is_paused: bool,
+    /// Nothing has arrived on its connection for [`limits::HOLDER_RETURN_MS`].
+    is_silent: bool,
     batch: Vec<Delivery>,
     batch_bytes: usize,
     /// The size limit of the latest batch.
@@ -55,6 +57,7 @@ impl Consumers {
             demand,
             worker_deadline: None,
             is_paused: false,
+            is_silent: false,
             batch,
             batch_bytes: 0,
             batch_max,
@@ -89,6 +92,15 @@ impl Consumers {
 
     pub fn set_paused(&mut self, key: ConsumerKey, is_paused: bool) {
         self.all.get_mut(&key).into_iter().for_each(|c| c.is_paused = is_paused);
+    }
+
+    pub fn set_silent(&mut self, key: ConsumerKey, is_silent: bool) {
+        self.all.get_mut(&key).into_iter().for_each(|c| c.is_silent = is_silent);
+    }
+
+    /// Whether the consumer's connection is silent, and it has asked for nothing.
+    pub fn seems_gone(&self, key: ConsumerKey) -> bool {
+        self.all.get(&key).is_some_and(|c| c.is_silent && !c.demand.wants())
     }
 
     /// Sets the terms of the consumer's latest pull.

@@ -208,17 +208,24 @@ impl Queue {
         in_turn.copied().find(|identity| Some(*identity) != self.definition.holder)
     }
 
-    /// The first standby with demand, if the holder's node should have detached it by now and so seems
-    /// to hang. Before that time, it sets the timer. A holder that pulls for itself may pause for ever.
+    /// The first standby with demand, if the holder has no lease whose end would show that it is gone.
+    ///
+    /// A worker is replaced if its node should have detached it by now and so seems to hang; before that
+    /// time, this sets the timer. A holder that pulls for itself may pause while its connection is heard.
     fn replace_idle(&mut self, consumers: &Consumers, now: Timestamp) -> Option<ConsumerIdentity> {
-        let pulls_end = consumers.worker_deadline(self.holder_state.active?)?;
+        let active = self.holder_state.active?;
+        let pulls_end = consumers.worker_deadline(active);
+        if pulls_end.is_none() && !consumers.seems_gone(active) {
+            return None;
+        }
         let mut others =
             self.attached.iter().filter(|(_, id)| Some(**id) != self.definition.holder);
         // A standby without demand may be at the same node.
         let next = *others.find(|(consumer, _)| consumers.wants(**consumer))?.1;
-        let deadline = pulls_end.max(self.holder_state.leases_end).plus_millis(DETACH_WAIT_MS);
-        self.holder_state.detach_deadline = (deadline > now).then_some(deadline);
-        (deadline <= now && self.in_flight() == 0).then_some(next)
+        let leases_end = self.holder_state.leases_end;
+        let deadline = pulls_end.map(|end| end.max(leases_end).plus_millis(DETACH_WAIT_MS));
+        self.holder_state.detach_deadline = deadline.filter(|deadline| *deadline > now);
+        (self.holder_state.detach_deadline.is_none() && self.in_flight() == 0).then_some(next)
     }
 
     /// Proposes a new holder if one is needed. A holder that detached is replaced at once by the

@@ -338,6 +338,7 @@ impl Script {
                 let how = if lost { Departure::Lost } else { Departure::Returned };
                 self.dispatcher.detach(key(args)?, how);
             }
+            "silent" | "heard" => self.dispatcher.set_silent(key(args)?, verb == "silent"),
             "ack" | "nack" | "term" | "touch" => self.feedback(verb, args)?,
             "at" => self.now = Timestamp(0).plus_millis(args.next_pos().ok_or("when?")?.parse()?),
             "commit" | "refuse" | "fail" => self.decide(verb, args)?,

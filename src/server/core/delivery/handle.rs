@@ -75,6 +75,7 @@ pub(super) enum UrgentInput {
     Describe(SessionId, String),
     User(SessionId, SessionUser),
     Kind(SessionId, SessionKind),
+    Silent(SessionId, bool),
     /// Prepares a handover, and answers when the node is ready for it.
     BeginHandover(oneshot::Sender<()>),
     /// Follows each `BeginHandover`. Deliveries resume when none is left.
@@ -126,6 +127,11 @@ impl Handle {
         // If the delivery task is gone, the session ends with its tenure.
         let _ = self.urgent.send(UrgentInput::Connect(session, outbox));
         Connection { session, handle: self.clone(), left: false }
+    }
+
+    /// Reports that a session's client has fallen silent, or is heard again.
+    pub(crate) fn set_silent(&self, session: SessionId, is_silent: bool) {
+        let _ = self.urgent.send(UrgentInput::Silent(session, is_silent));
     }
 
     /// Passes a request on. Waits while delivery is behind.

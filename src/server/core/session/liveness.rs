@@ -10,14 +10,15 @@ use crate::types::limits;
 const INTERVAL: Duration = Duration::from_millis(limits::SIGN_OF_LIFE_MS);
 /// The silence after which a bridge yields its proxies to one that waits for them. A bridge pings
 /// every 400 ms, and has given up its connection by this time.
-const BRIDGE_SILENCE_MS: u64 = 1_250;
+pub(super) const BRIDGE_SILENCE_MS: u64 = 1_250;
 
 /// The state of one connection.
 #[derive(Debug)]
 pub(super) struct Liveness {
     /// Silence is counted in checks and not in time, so that a stall of this node does not count.
     silent_checks: u64,
-    silent_checks_max: u64,
+    /// The silence that says nothing about a client of this version.
+    usual_silence_ms: u64,
     next_check: Duration,
     /// While a frame is incomplete: when it began, or when the client was last told so.
     receiving_since: Option<Duration>,
@@ -26,14 +27,11 @@ pub(super) struct Liveness {
 impl Liveness {
     /// For a connection of this protocol version. An older client sends nothing while it receives.
     pub fn new(version: u16) -> Liveness {
-        let silence_ms = if version >= BRIDGE_UPDATES_SINCE {
-            BRIDGE_SILENCE_MS
-        } else {
-            limits::SESSION_STALL_MS
-        };
+        let usual_silence_ms =
+            if version >= BRIDGE_UPDATES_SINCE { 0 } else { limits::SESSION_STALL_MS };
         Liveness {
             silent_checks: 0,
-            silent_checks_max: silence_ms / limits::SIGN_OF_LIFE_MS,
+            usual_silence_ms,
             next_check: Duration::ZERO,
             receiving_since: None,
         }
@@ -57,19 +55,24 @@ impl Liveness {
         is_due
     }
 
-    /// The time until [`Liveness::is_silent`] is to be asked.
+    /// The time until [`Liveness::check`] is to be called.
     pub fn pause(&self, now: Duration) -> Duration {
         self.next_check.saturating_sub(now)
     }
 
-    /// Whether a check is due, and finds that a bridge has been silent for too long.
-    pub fn is_silent(&mut self, now: Duration) -> bool {
+    /// Counts a check if one is due, and returns whether it was.
+    pub fn check(&mut self, now: Duration) -> bool {
         if now < self.next_check {
             return false;
         }
         self.next_check = now + INTERVAL;
         self.silent_checks += 1;
-        self.silent_checks > self.silent_checks_max
+        true
+    }
+
+    /// Whether the checks have found the client silent for at least this long.
+    pub fn is_silent_for(&self, silence_ms: u64) -> bool {
+        self.silent_checks > silence_ms.max(self.usual_silence_ms) / limits::SIGN_OF_LIFE_MS
     }
 }
 
@@ -80,7 +83,10 @@ mod tests {
     /// The time at which a client counts as silent, with a check every `step`.
     fn silent_at(version: u16, step: Duration) -> Duration {
         let mut liveness = Liveness::new(version);
-        (0..).map(|nth| step * nth).find(|now| liveness.is_silent(*now)).unwrap()
+        (0..)
+            .map(|nth| step * nth)
+            .find(|now| liveness.check(*now) && liveness.is_silent_for(BRIDGE_SILENCE_MS))
+            .unwrap()
     }
 
     #[test]
@@ -94,7 +100,8 @@ mod tests {
     fn a_slow_frame_is_no_silence_and_its_sender_is_told_at_intervals() {
         let mut liveness = Liveness::new(15);
         let told = (0..100).map(|nth| INTERVAL / 5 * nth).filter(|now| {
-            assert!(!liveness.is_silent(*now));
+            liveness.check(*now);
+            assert!(!liveness.is_silent_for(BRIDGE_SILENCE_MS));
             liveness.receives(*now)
         });
         assert_eq!(told.count(), 19);

@@ -30,6 +30,10 @@ impl AttachedProxies {
         self.0.lock().insert(consumer, proxy);
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     /// The ids of those that belong to bridges.
     pub fn of_bridges(&self) -> Vec<ProxyId> {
         self.0

@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc};
 use super::End;
 use super::expect::{self, Expected};
 use super::lazy_view::LazyView;
-use super::liveness::Liveness;
+use super::liveness::{BRIDGE_SILENCE_MS, Liveness};
 use super::protocol::{Effect, Pending, Session, Step};
 use super::supplier_filter::Failure;
 use super::transactions::{self, Admitted};
@@ -40,6 +40,8 @@ pub(super) struct ReadLoop<R, C, E> {
     /// Bounded by what the session has in flight.
     replies: mpsc::UnboundedReceiver<Answer>,
     liveness: Liveness,
+    /// Whether delivery was last told that the client is silent.
+    is_silent: bool,
     /// An attach whose start lies in a sealed page, with that page. No later frame is read before it.
     awaiting_page: Option<(ClientMessage, ChannelId, Seq)>,
     /// The bytes that further transactions may have while their versions are looked up.
@@ -69,6 +71,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             replies_in,
             replies,
             liveness,
+            is_silent: false,
             awaiting_page: None,
             expecting_room: Arc::new(Semaphore::new(limits::SESSION_PUBLISH_BYTES_MAX)),
         }
@@ -98,6 +101,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         let mut closed = pin!(closed.fuse());
         let mut evaluation = None;
         loop {
+            self.report_silence();
             let poll_pause = self.poll_sources();
             evaluation = evaluation.or_else(|| self.start_evaluation());
             self.tell_members(false);
@@ -116,8 +120,9 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             if !may_read {
                 self.liveness.heard();
             }
-            let check_pause =
-                self.session.is_bridge.then(|| self.liveness.pause(self.env.monotonic()));
+            let may_hold = !self.is_silent && !self.session.proxies.is_empty();
+            let check_pause = (self.session.is_bridge || may_hold)
+                .then(|| self.liveness.pause(self.env.monotonic()));
             let pause = poll_pause.into_iter().chain(check_pause).min();
             tokio::select! { biased;
                 stop = &mut stopping => {
@@ -153,7 +158,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                 },
                 () = self.outbox.emptied(), if !may_read => {}
                 () = self.env.sleep(pause.unwrap_or_default()), if pause.is_some() => {
-                    if self.must_yield().await {
+                    if self.liveness.check(self.env.monotonic()) && self.must_yield().await {
                         return End::Stalled;
                     }
                 }
@@ -161,11 +166,20 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         }
     }
 
+    /// Tells delivery when the client falls silent or is heard again. Otherwise a client whose host or
+    /// relay is gone would hold an exclusive proxy until its connection times out.
+    fn report_silence(&mut self) {
+        let is_silent = self.liveness.is_silent_for(limits::HOLDER_RETURN_MS);
+        if std::mem::replace(&mut self.is_silent, is_silent) != is_silent {
+            self.delivery.set_silent(self.session.id, is_silent);
+        }
+    }
+
     /// Whether the client is a bridge that has fallen silent while another waits for its proxies. Its
     /// leader hangs, or a balancer keeps a dead connection open. A copy of its cluster takes nothing
     /// this way from a bridge that works.
     async fn must_yield(&mut self) -> bool {
-        if !self.session.is_bridge || !self.liveness.is_silent(self.env.monotonic()) {
+        if !self.session.is_bridge || !self.liveness.is_silent_for(BRIDGE_SILENCE_MS) {
             return false;
         }
         let stats = self.delivery.proxy_stats(self.session.proxies.of_bridges()).await;

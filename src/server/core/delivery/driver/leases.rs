@@ -98,6 +98,13 @@ impl Driver {
         }
     }
 
+    /// Reports that a session's client has fallen silent, or is heard again.
+    pub(in crate::core::delivery) fn set_silent(&mut self, session: SessionId, is_silent: bool) {
+        for (_, key) in self.of_session(session).collect::<Vec<_>>() {
+            self.dispatcher.set_silent(key, is_silent);
+        }
+    }
+
     /// Handles a session's request of protocol version 14.
     pub(in crate::core::delivery) fn lease_request(
         &mut self,
