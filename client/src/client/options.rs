@@ -31,8 +31,8 @@ pub struct Options {
     /// The time limit for [`Client::connect`](super::Client::connect). Reconnection has no limit;
     /// each request has its own deadline. Default: 10 s.
     pub connect_timeout: Duration,
-    /// The client pings a server that has been silent for this long. Default: 400 ms. With 2 s or
-    /// more, a standby can take an exclusive proxy from this client between two fetches.
+    /// The client pings a server that has been silent for this long. Default: 400 ms. If the leader
+    /// hears nothing for 2 s, a standby can take an exclusive proxy from this client between fetches.
     pub ping_after: Duration,
     /// The client drops the connection to a server that has been silent for this long. Default: 1.2
     /// s.

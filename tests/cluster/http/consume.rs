@@ -247,6 +247,22 @@ async fn an_exclusive_proxy_stays_with_one_named_worker() {
 }
 
 #[tokio::test]
+async fn an_exclusive_worker_may_pause_after_a_handover_until_its_last_lease_would_end() {
+    let cluster = cluster(3, &[]).await;
+    define(&cluster, "--qos exclusive_consumer=true --qos ack_wait=2m").await;
+    publish(&cluster, 2).await;
+    let nodes = nodes(&cluster);
+    let request = json!({"consumer": "a", "max": 1, "wait_ms": 30_000});
+    let first = pull(&nodes[0], request.clone()).await;
+    assert_eq!(settle(&nodes[0], json!({"ack": column(&first, "token")})).await, ["ok"]);
+    run(&cluster, "cluster transfer").await;
+    until_proxy(&cluster, "clients", 1).await;
+
+    assert!(pull(&nodes[1], json!({"consumer": "b", "wait_ms": 4_000})).await.is_empty());
+    assert_eq!(pull(&nodes[0], request).await[0]["fencing"], first[0]["fencing"]);
+}
+
+#[tokio::test]
 async fn polls_and_settlements_wait_through_the_death_of_the_leader() {
     let mut cluster = cluster(3, &[]).await;
     define(&cluster, "").await;

@@ -65,6 +65,13 @@ impl Transactions {
     }
 
     pub fn disconnected(&mut self) {
+        // One that only waited for its last answer is not sent again after its deadline.
+        let overdue = self.open.iter().filter(|(_, open)| open.last_answer_wait.is_none());
+        let errors =
+            overdue.filter_map(|(request, open)| Some((*request, open.last_refusal.clone()?)));
+        for (request, error) in errors.collect::<Vec<_>>() {
+            self.fail(request, error);
+        }
         self.unsent = self.open.iter().map(|(request, open)| (open.not_before, *request)).collect();
     }
 

@@ -98,9 +98,8 @@ impl Consumers {
         self.all.get_mut(&key).into_iter().for_each(|c| c.is_silent = is_silent);
     }
 
-    /// Whether the consumer's connection is silent, and it has asked for nothing.
-    pub fn seems_gone(&self, key: ConsumerKey) -> bool {
-        self.all.get(&key).is_some_and(|c| c.is_silent && !c.demand.wants())
+    pub fn is_silent(&self, key: ConsumerKey) -> bool {
+        self.all.get(&key).is_some_and(|c| c.is_silent)
     }
 
     /// Sets the terms of the consumer's latest pull.

@@ -215,13 +215,15 @@ impl Queue {
     fn replace_idle(&mut self, consumers: &Consumers, now: Timestamp) -> Option<ConsumerIdentity> {
         let active = self.holder_state.active?;
         let pulls_end = consumers.worker_deadline(active);
-        if pulls_end.is_none() && !consumers.seems_gone(active) {
+        let seems_gone = consumers.is_silent(active) && !consumers.wants(active);
+        if pulls_end.is_none() && !seems_gone {
             return None;
         }
         let mut others =
             self.attached.iter().filter(|(_, id)| Some(**id) != self.definition.holder);
         // A standby without demand may be at the same node.
-        let next = *others.find(|(consumer, _)| consumers.wants(**consumer))?.1;
+        let next =
+            *others.find(|(key, _)| consumers.wants(**key) && !consumers.is_silent(**key))?.1;
         let leases_end = self.holder_state.leases_end;
         let deadline = pulls_end.map(|end| end.max(leases_end).plus_millis(DETACH_WAIT_MS));
         self.holder_state.detach_deadline = deadline.filter(|deadline| *deadline > now);

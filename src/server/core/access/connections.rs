@@ -30,6 +30,12 @@ pub struct Client {
 impl Client {
     /// The address of a client that runs inside the node.
     pub const IN_PROCESS: &str = "in-process";
+
+    /// Whether it speaks the native protocol over a network. Otherwise it runs inside a node, such as
+    /// the client with which a node serves HTTP.
+    pub(crate) fn is_remote(&self) -> bool {
+        matches!(&*self.adapter, "tcp" | "tls" | "quic" | "rpc")
+    }
 }
 
 /// What a node does for a connection.

@@ -261,10 +261,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 }
             }
             UrgentInput::Silent(session, is_silent) => {
-                // A client inside this process rarely pings, and cannot be gone.
-                if self.kinds.get(&session) != Some(&SessionKind::Internal) {
-                    self.driver.iter_mut().for_each(|driver| driver.set_silent(session, is_silent));
-                }
+                self.driver.iter_mut().for_each(|driver| driver.set_silent(session, is_silent));
             }
             UrgentInput::BeginHandover(waiter) => {
                 self.handovers += 1;

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aqueduct_client::unstable::BRIDGE_UPDATES_SINCE;
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
 use tokio::io::AsyncRead;
@@ -40,6 +41,8 @@ pub(super) struct ReadLoop<R, C, E> {
     /// Bounded by what the session has in flight.
     replies: mpsc::UnboundedReceiver<Answer>,
     liveness: Liveness,
+    /// Whether the client pings often enough for its silence to be reported.
+    pings_often: bool,
     /// Whether delivery was last told that the client is silent.
     is_silent: bool,
     /// An attach whose start lies in a sealed page, with that page. No later frame is read before it.
@@ -61,6 +64,9 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     ) -> Self {
         let (replies_in, replies) = mpsc::unbounded_channel();
         let liveness = Liveness::new(session.params.version);
+        let is_remote =
+            session.caller.as_ref().is_none_or(|caller| caller.registration.client().is_remote());
+        let pings_often = is_remote && session.params.version >= BRIDGE_UPDATES_SINCE;
         ReadLoop {
             session,
             reader,
@@ -71,6 +77,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             replies_in,
             replies,
             liveness,
+            pings_often,
             is_silent: false,
             awaiting_page: None,
             expecting_room: Arc::new(Semaphore::new(limits::SESSION_PUBLISH_BYTES_MAX)),
@@ -120,7 +127,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             if !may_read {
                 self.liveness.heard();
             }
-            let may_hold = !self.is_silent && !self.session.proxies.is_empty();
+            let may_hold = self.pings_often && !self.is_silent && !self.session.proxies.is_empty();
             let check_pause = (self.session.is_bridge || may_hold)
                 .then(|| self.liveness.pause(self.env.monotonic()));
             let pause = poll_pause.into_iter().chain(check_pause).min();
@@ -169,7 +176,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     /// Tells delivery when the client falls silent or is heard again. Otherwise a client whose host or
     /// relay is gone would hold an exclusive proxy until its connection times out.
     fn report_silence(&mut self) {
-        let is_silent = self.liveness.is_silent_for(limits::HOLDER_RETURN_MS);
+        let is_silent = self.pings_often && self.liveness.is_silent_for(limits::HOLDER_RETURN_MS);
         if std::mem::replace(&mut self.is_silent, is_silent) != is_silent {
             self.delivery.set_silent(self.session.id, is_silent);
         }

@@ -114,7 +114,7 @@ fn an_event_behind_a_retry_is_not_sent_after_its_deadline() {
 #[test]
 fn a_transaction_waits_a_limited_time_for_the_answer_to_its_last_retry() {
     let deadline = MS * 200;
-    for is_answered in [true, false] {
+    for end in ["refusal", "silence", "disconnection"] {
         let mut transaction = Transaction::new();
         transaction.deadline(deadline).wait_for_room();
         let mut conversation = Conversation::new(options(), 7, Duration::ZERO);
@@ -129,12 +129,12 @@ fn a_transaction_waits_a_limited_time_for_the_answer_to_its_last_retry() {
 
         conversation.tick(MS * 299);
         assert!(answer.try_recv().is_err(), "it is given up before its answer");
-        if is_answered {
-            conversation.message(refusal.into(), MS * 299);
-        } else {
-            conversation.tick(MS * 300);
+        match end {
+            "refusal" => conversation.message(refusal.into(), MS * 299),
+            "silence" => conversation.tick(MS * 300),
+            _ => conversation.disconnected("lost".into(), MS * 299),
         }
         let error = answer.try_recv().unwrap().unwrap_err();
-        assert_eq!((error.rejection.code, error.is_unknown), (Code::ChannelFull, !is_answered));
+        assert_eq!((error.rejection.code, error.is_unknown), (Code::ChannelFull, end != "refusal"));
     }
 }
