@@ -42,36 +42,46 @@ pub async fn splice<A: ByteStream, B: ByteStream>(
     a: (Reader<A>, Writer<A>),
     b: (Reader<B>, Writer<B>),
 ) -> SpliceEnd {
-    splice_with_last(a, b, None).await
+    splice_with_last(a, b, None, async {}).await
 }
 
 /// Like [`splice()`]. If A ends first, B gets the frame `last` before it is closed.
+///
+/// B is then read until it ends too, or until `patience` completes. Otherwise its next write would
+/// cause a reset, and it might never read that frame.
 pub async fn splice_with_last<A: ByteStream, B: ByteStream>(
     a: (Reader<A>, Writer<A>),
     b: (Reader<B>, Writer<B>),
     last: Option<FrameOut>,
+    patience: impl Future<Output = ()>,
 ) -> SpliceEnd {
     let (mut a, mut b) = (a, b);
     if let Err((side, error)) = flush_both(&mut a.1, &mut b.1).await {
         return SpliceEnd { side, bytes: [0, 0], result: Err(error) };
     }
     let (mut a_write, mut b_write) = (a.1.into_parts().0, b.1.into_parts().0);
+    let (mut a_read, mut b_read) = (a.0.into_parts(), b.0.into_parts());
     let mut bytes = [0, 0];
     let [up_bytes, down_bytes] = &mut bytes;
     let ended = {
-        let up = pin!(pump((a.0, Side::A), (&mut b_write, Side::B), up_bytes));
-        let down = pin!(pump((b.0, Side::B), (&mut a_write, Side::A), down_bytes));
+        let up = pin!(pump((&mut a_read, Side::A), (&mut b_write, Side::B), up_bytes));
+        let down = pin!(pump((&mut b_read, Side::B), (&mut a_write, Side::A), down_bytes));
         match select(up, down).await {
             Either::Left((ended, _)) | Either::Right((ended, _)) => ended,
         }
     };
-    if matches!(ended, Ok(Side::A) | Err((Side::A, _))) && last.is_some() {
+    let sends_last = matches!(ended, Ok(Side::A) | Err((Side::A, _))) && last.is_some();
+    if sends_last {
         // A failed write means that B is gone too.
         let _ = FrameWriter::new(&mut b_write, SPLICE_BYTES).write(last).await;
     }
     // A failed shutdown means only that the peer is gone. With TLS a shutdown waits for room to
     // write, and that must not delay the other stream's.
     let _ = join(a_write.shutdown(), b_write.shutdown()).await;
+    if sends_last {
+        let mut nowhere = tokio::io::sink();
+        select(pin!(tokio::io::copy(&mut b_read.0, &mut nowhere)), pin!(patience)).await;
+    }
     match ended {
         Ok(side) => SpliceEnd { side, bytes, result: Ok(()) },
         Err((side, error)) => SpliceEnd { side, bytes, result: Err(error) },
@@ -95,17 +105,16 @@ fn into_io(error: FrameError) -> io::Error {
 
 /// Copies one stream to another, starting with the reader's buffer. Returns the side that ended.
 async fn pump<A: ByteStream, B: ByteStream>(
-    (from, source): (Reader<A>, Side),
+    ((from, buffer), source): (&mut (ReadHalf<A>, BytesMut), Side),
     (to, target): (&mut WriteHalf<B>, Side),
     carried: &mut u64,
 ) -> Result<Side, (Side, io::Error)> {
-    let (mut from, mut buffer) = from.into_parts();
     loop {
         *carried += buffer.len() as u64;
-        to.write_all_buf(&mut buffer).await.map_err(|e| (target, e))?;
+        to.write_all_buf(buffer).await.map_err(|e| (target, e))?;
         to.flush().await.map_err(|e| (target, e))?;
         buffer.reserve(SPLICE_BYTES);
-        if from.read_buf(&mut buffer).await.map_err(|e| (source, e))? == 0 {
+        if from.read_buf(buffer).await.map_err(|e| (source, e))? == 0 {
             return Ok(source);
         }
     }

@@ -3,6 +3,7 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use super::{frame, within};
+use crate::transport::splice::splice_with_last;
 use crate::transport::{Reader, Side, Writer, reunite, splice, split};
 
 const MAX: usize = 1 << 20;
@@ -81,4 +82,28 @@ async fn ends_become_a_stream_again() {
     within(stream.read_exact(&mut forth)).await.unwrap();
     within(b.read_exact(&mut back)).await.unwrap();
     assert_eq!((&forth, &back), (b"raw bytes", b"back"));
+}
+
+#[tokio::test]
+async fn a_side_may_write_after_the_last_frame_until_it_ends_or_the_time_is_over() {
+    for hangs in [false, true] {
+        let (gone, a) = tokio::io::duplex(64);
+        let (far, b) = tokio::io::duplex(64);
+        let (end_patience, patience) = tokio::sync::oneshot::channel::<()>();
+        let patience = async { drop(patience.await) };
+        let last = Some(frame(9, "last"));
+        drop(gone);
+        let spliced = tokio::spawn(splice_with_last(split(a, 64), split(b, 64), last, patience));
+
+        let (mut reader, mut writer) = split(far, 4096);
+        assert_eq!(reader.read().await.unwrap().unwrap().kind, 9);
+        assert!(reader.read().await.unwrap().is_none());
+        writer.write([frame(1, vec![0; 1000])]).await.unwrap();
+        if hangs {
+            drop(end_patience);
+        } else {
+            writer.close().await.unwrap();
+        }
+        assert_eq!(spliced.await.unwrap().side, Side::A);
+    }
 }

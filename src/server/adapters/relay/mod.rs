@@ -93,7 +93,9 @@ impl<N: Net> Relay<N> {
             let is_known =
                 matches!(&welcome, Greeting::Welcome(w) if w.version >= RECORDED_LEASES_SINCE);
             let hangup = is_known.then(|| Hangup::default().encode().into());
-            Some(splice_with_last((reader, writer), upstream, hangup).await)
+            let patience =
+                async { env.sleep(Duration::from_millis(limits::SESSION_FAREWELL_MS)).await };
+            Some(splice_with_last((reader, writer), upstream, hangup, patience).await)
         };
         tokio::select! { biased;
             _ = leadership.wait_for(has_moved) => debug!(%leader, client = hello.name, "the leader changed under a relay"),
