@@ -184,8 +184,9 @@ impl Dispatcher {
 
     /// Reports that a consumer's connection has fallen silent, or is heard again.
     pub fn set_silent(&mut self, consumer: ConsumerKey, is_silent: bool) {
-        self.consumers.set_silent(consumer, is_silent);
-        self.wake(consumer);
+        if let Some(proxy) = self.consumers.origin(consumer).and_then(|origin| origin.proxy) {
+            self.report(proxy, |queue| queue.set_silent(consumer, is_silent));
+        }
     }
 
     /// Whether a consumer of this proxy has events in flight.

@@ -25,8 +25,6 @@ struct Consumer {
     worker_deadline: Option<Timestamp>,
     /// It gets no events, because the leader is about to hand over.
     is_paused: bool,
-    /// Nothing has arrived on its connection for [`limits::HOLDER_RETURN_MS`].
-    is_silent: bool,
     batch: Vec<Delivery>,
     batch_bytes: usize,
     /// The size limit of the latest batch.
@@ -57,7 +55,6 @@ impl Consumers {
             demand,
             worker_deadline: None,
             is_paused: false,
-            is_silent: false,
             batch,
             batch_bytes: 0,
             batch_max,
@@ -92,14 +89,6 @@ impl Consumers {
 
     pub fn set_paused(&mut self, key: ConsumerKey, is_paused: bool) {
         self.all.get_mut(&key).into_iter().for_each(|c| c.is_paused = is_paused);
-    }
-
-    pub fn set_silent(&mut self, key: ConsumerKey, is_silent: bool) {
-        self.all.get_mut(&key).into_iter().for_each(|c| c.is_silent = is_silent);
-    }
-
-    pub fn is_silent(&self, key: ConsumerKey) -> bool {
-        self.all.get(&key).is_some_and(|c| c.is_silent)
     }
 
     /// Sets the terms of the consumer's latest pull.

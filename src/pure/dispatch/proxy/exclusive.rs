@@ -186,6 +186,24 @@ impl Queue {
         }
     }
 
+    /// Records that a consumer's connection has fallen silent, or is heard again.
+    pub fn set_silent(&mut self, consumer: ConsumerKey, is_silent: bool) {
+        if is_silent {
+            self.unheard.insert(consumer);
+        } else {
+            self.unheard.remove(&consumer);
+        }
+    }
+
+    /// The first of these consumers whose connection is heard, or else the first of all.
+    fn first_heard<'a>(
+        &self,
+        consumers: impl Iterator<Item = (&'a ConsumerKey, &'a ConsumerIdentity)> + Clone,
+    ) -> Option<ConsumerIdentity> {
+        let heard = consumers.clone().filter(|(key, _)| !self.unheard.contains(key));
+        heard.chain(consumers).next().map(|(_, identity)| *identity)
+    }
+
     /// Handles a lease that expired at `due`. Returns true if its consumer is the holder, was
     /// silent for the whole lease, and a standby exists: then the holder failed, not the event.
     pub fn falls_silent(&mut self, consumer: ConsumerKey, due: Timestamp) -> bool {
@@ -204,8 +222,8 @@ impl Queue {
     pub fn successor(&self) -> Option<ConsumerIdentity> {
         let silent = self.holder_state.active.filter(|_| self.holder_state.silent)?;
         let later = self.attached.range((Bound::Excluded(silent), Bound::Unbounded));
-        let in_turn = later.map(|(_, identity)| identity).chain(self.attached.values());
-        in_turn.copied().find(|identity| Some(*identity) != self.definition.holder)
+        let in_turn = later.chain(&self.attached);
+        self.first_heard(in_turn.filter(|(_, identity)| Some(**identity) != self.definition.holder))
     }
 
     /// The first standby with demand, if the holder has no lease whose end would show that it is gone.
@@ -215,7 +233,7 @@ impl Queue {
     fn replace_idle(&mut self, consumers: &Consumers, now: Timestamp) -> Option<ConsumerIdentity> {
         let active = self.holder_state.active?;
         let pulls_end = consumers.worker_deadline(active);
-        let seems_gone = consumers.is_silent(active) && !consumers.wants(active);
+        let seems_gone = self.unheard.contains(&active) && !consumers.wants(active);
         if pulls_end.is_none() && !seems_gone {
             return None;
         }
@@ -223,7 +241,7 @@ impl Queue {
             self.attached.iter().filter(|(_, id)| Some(**id) != self.definition.holder);
         // A standby without demand may be at the same node.
         let next =
-            *others.find(|(key, _)| consumers.wants(**key) && !consumers.is_silent(**key))?.1;
+            *others.find(|(key, _)| consumers.wants(**key) && !self.unheard.contains(key))?.1;
         let leases_end = self.holder_state.leases_end;
         let deadline = pulls_end.map(|end| end.max(leases_end).plus_millis(DETACH_WAIT_MS));
         self.holder_state.detach_deadline = deadline.filter(|deadline| *deadline > now);
@@ -249,7 +267,7 @@ impl Queue {
             let next = self.successor().or_else(|| self.replace_idle(consumers, now));
             return next.map(|next| self.hold(Some(next)));
         }
-        let next = self.attached.values().next().copied();
+        let next = self.first_heard(self.attached.iter());
         match (self.definition.holder, next) {
             (None, None) => {
                 self.holder_state.seen = false;

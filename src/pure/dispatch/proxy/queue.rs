@@ -97,6 +97,8 @@ pub(crate) struct Queue {
     /// Attached consumers whose client is back on another connection, each with its key there. They get no
     /// events: a connection through a dead relay is closed only after seconds.
     pub(crate) abandoned: BTreeMap<ConsumerKey, ConsumerKey>,
+    /// The attached consumers on whose connections nothing has arrived for [`limits::HOLDER_RETURN_MS`].
+    pub(crate) unheard: BTreeSet<ConsumerKey>,
     /// Detached consumers that still have events in flight.
     pub(crate) left: BTreeMap<ConsumerKey, ConsumerIdentity>,
     /// The size of `left` after those without events in flight were last removed.
@@ -155,6 +157,7 @@ impl Queue {
             lease_check: None,
             attached: BTreeMap::new(),
             abandoned: BTreeMap::new(),
+            unheard: BTreeSet::new(),
             left: BTreeMap::new(),
             left_pruned: 0,
             holder_state: HolderState::default(),
@@ -224,6 +227,7 @@ impl Queue {
     pub fn leave(&mut self, consumer: ConsumerKey, departure: Departure) {
         let identity = self.attached.remove(&consumer);
         self.turns.remove(consumer);
+        self.unheard.remove(&consumer);
         self.abandoned.remove(&consumer);
         // Its claim may have been a late one, so that the earlier connection is still in use.
         for (earlier, _) in self.abandoned.extract_if(.., |_, later| *later == consumer) {
