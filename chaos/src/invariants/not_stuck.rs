@@ -19,6 +19,8 @@
 //! timestamp has reached its start time.
 //!
 //! The time without a client does not count, but clients that come and go do not restart the wait.
+//! Where commits are slow, each client that leaves an exclusive consumer adds one commit: it may have
+//! been chosen as the holder, and the next one is known only after another commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +40,7 @@ const GRACE_UNTIL: u64 = 5_000_000;
 
 pub(super) struct NotStuck {
     stuck_after: u64,
+    commit_delay: u64,
     /// The least time from an event's acceptance to its delivery.
     delivery_delay: u64,
     start_delay: u64,
@@ -68,6 +71,8 @@ struct Consumer {
     clients: BTreeSet<String>,
     /// When its last client left.
     left_at: u64,
+    /// When its clients left, if it is exclusive.
+    departures: Vec<u64>,
     suspended: bool,
     /// The most events that a status counted as settled without a delivery, as is due.
     excluded: u64,
@@ -81,6 +86,7 @@ impl NotStuck {
     pub fn new(rules: &Rules) -> NotStuck {
         NotStuck {
             stuck_after: micros(rules.stuck_after),
+            commit_delay: micros(rules.commit_delay),
             delivery_delay: micros(rules.commit_delay + rules.start_delay),
             start_delay: micros(rules.start_delay),
             delayed_until: BTreeMap::new(),
@@ -140,7 +146,9 @@ impl NotStuck {
             }
             let full = consumer.in_flight_max > 0 && proxy.in_flight >= consumer.in_flight_max;
             let leased = full || consumer.exclusive || proxy.pending <= proxy.in_flight;
-            let allowed = self.stuck_after + if leased { consumer.ack_wait } else { 0 };
+            consumer.departures.retain(|left_at| *left_at > consumer.fine);
+            let handovers = consumer.departures.len() as u64 * self.commit_delay;
+            let allowed = self.stuck_after + handovers + if leased { consumer.ack_wait } else { 0 };
             let grace = GRACE.min(GRACE_UNTIL.saturating_sub(consumer.ack_wait));
             let elected = self.tenure.1.min(consumer.fine + allowed);
             // A status can show the room that an ack has made before the ack is confirmed. The wait
@@ -215,6 +223,7 @@ impl Invariant for NotStuck {
                 let consumer = entry(&mut self.consumers, consumer);
                 if consumer.clients.remove(&record.by) {
                     consumer.left_at = at;
+                    consumer.departures.extend(consumer.exclusive.then_some(at));
                 }
             }
             What::Publish { asks, .. } if asks.start_ms > 0 => {
@@ -407,6 +416,21 @@ mod tests {
         holds(one(), waits(back_after(9000).wait(999)));
         catches(one(), waits(back_after(9000).wait(1001)), "got nothing for 3001 ms");
         catches(one(), waits(healed().by("w/2").attached().detached().wait(1001)), "got nothing");
+    }
+
+    #[test]
+    fn a_client_that_leaves_an_exclusive_consumer_adds_one_slow_commit() {
+        let commit_delay = std::time::Duration::from_secs(2);
+        let slow = || NotStuck::new(&Rules { commit_delay, ..Rules::default() });
+        let after = |ms| {
+            let story = story().subscribed_as(0, &[("exclusive_consumer", "true")]).attached();
+            let healed = story.event(1, 1).phase(Phase::Heal).wait(1000);
+            waits(healed.by("w/2").attached().detached().wait(ms))
+        };
+        holds(slow(), after(33_900));
+        catches(slow(), after(34_100), "got nothing");
+        catches(one(), after(32_100), "got nothing");
+        catches(slow(), waits(healed().by("w/2").attached().detached().wait(1001)), "got nothing");
     }
 
     #[test]
