@@ -150,10 +150,15 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
             LaneKind::Fresh | LaneKind::Http | LaneKind::Sqs(_) => LaneChoice::Fresh,
             LaneKind::Named(name) => LaneChoice::Named(valid(name)?),
         };
+        let mut deadline = Duration::from_millis(self.spec.deadline_ms);
+        // A deadline that is shorter than a slow commit would leave the last outcomes unknown for ever.
+        if self.is_done_making() {
+            deadline = deadline.max(PublishOptions::default().deadline);
+        }
         let options = PublishOptions {
             lane,
             first_sequence: first,
-            deadline: Duration::from_millis(self.spec.deadline_ms),
+            deadline,
             in_flight_events: self.spec.in_flight,
             ..PublishOptions::default()
         };
