@@ -15,6 +15,8 @@ pub enum PublishState {
     Open,
     Accepted,
     Refused,
+    /// The cluster has said that the lane went on without it, so it can never be accepted.
+    Skipped,
     /// The client gave up, not knowing.
     Unknown,
 }
@@ -35,6 +37,8 @@ pub enum Resume {
     Open,
     /// At the first number that is not known to be accepted.
     Doubt,
+    /// At the first number that is known neither to be accepted nor to be skipped.
+    Unresolved,
     /// So many numbers before the first without an answer: accepted ones are repeated.
     Overlap(u64),
 }
@@ -90,6 +94,9 @@ impl LaneJournal {
         match resume {
             Resume::Open => find(&|known| known == PublishState::Open),
             Resume::Doubt => find(&|known| known != PublishState::Accepted),
+            Resume::Unresolved => {
+                find(&|known| !matches!(known, PublishState::Accepted | PublishState::Skipped))
+            }
             Resume::Overlap(back) => {
                 let open = find(&|known| known == PublishState::Open)
                     .or_else(|| self.entries.last_key_value().map(|(number, _)| number + 1))?;
@@ -129,6 +136,12 @@ mod tests {
         assert_eq!(journal.first(Resume::Open), None);
         assert_eq!(journal.first(Resume::Overlap(1)), Some(6));
         assert!(!journal.has_open());
+        assert_eq!(journal.first(Resume::Unresolved), Some(2));
+        journal.note(2, PublishState::Skipped);
+        assert_eq!(
+            (journal.first(Resume::Doubt), journal.first(Resume::Unresolved)),
+            (Some(2), None)
+        );
         journal.give(3, 103, 8, EventQos::default());
         assert_eq!((journal.abandon(), journal.abandon()), (vec![103], vec![]));
         assert!(journal.has_open());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aqueduct::client::{Client, LaneChoice, PublishError, PublishOptions, Publisher, Receipt};
 use aqueduct::transport::Net;
-use aqueduct::types::{Event, EventBytes, Header, Name, Rejection};
+use aqueduct::types::{Code, Event, EventBytes, Header, Name, Rejection};
 use aqueduct::unstable::env::Runtime;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
@@ -116,7 +116,8 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
     /// Opens the lane. A reopened lane resumes at a randomly chosen point.
     async fn open_lane(&mut self, client: &Client) -> Option<Publisher> {
         let resume = match self.actor.rng.u32(..4) {
-            _ if self.is_done_making() => Resume::Doubt,
+            // If each life began at a skipped number, a supplier that crashes might never reach the end.
+            _ if self.is_done_making() => Resume::Unresolved,
             0 => Resume::Doubt,
             1 => Resume::Overlap(self.actor.rng.u64(1..64)),
             _ => Resume::Open,
@@ -250,7 +251,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         let known = before.map_or(PublishState::Refused, |entry| entry.known);
         open(&self.journal).note(number, known);
         let outcome = match known {
-            PublishState::Refused => Outcome::Fail(reason),
+            PublishState::Refused | PublishState::Skipped => Outcome::Fail(reason),
             _ => Outcome::Unknown(reason),
         };
         self.actor.record(What::Published { event, outcome });
@@ -270,7 +271,9 @@ async fn await_receipts(
                 (PublishState::Accepted, Outcome::Ok(place))
             }
             Err(PublishError::Refused(rejection)) => {
-                (PublishState::Refused, Outcome::Fail(rejection.code.to_string()))
+                let is_skipped = rejection.code == Code::OutOfSequence;
+                let known = if is_skipped { PublishState::Skipped } else { PublishState::Refused };
+                (known, Outcome::Fail(rejection.code.to_string()))
             }
             Err(PublishError::Unknown(rejection)) => {
                 (PublishState::Unknown, Outcome::Unknown(rejection.code.to_string()))
