@@ -286,6 +286,25 @@ async fn jobs_that_always_fail_hold_up_no_other() {
 }
 
 #[tokio::test]
+async fn a_lease_is_committed_while_a_member_that_the_leader_has_not_met_is_down() {
+    let mut cluster = cluster(3, &[]).await;
+    // Unlike `pub`, this logs no command of a newer protocol.
+    let http = Http::new(&cluster.local.http_addrs()[0]);
+    ask(&cluster, "proxy create default w --ack-wait-ms 1h").await;
+    http.json("POST", "/v1/channels/default/events", json!("job")).await.json(200);
+    for node in &mut cluster.local.nodes {
+        node.kill().await.expect("kill");
+    }
+    let [first, second, _] = &mut cluster.local.nodes[..] else { unreachable!("three nodes") };
+    tokio::try_join!(first.restart(), second.restart()).expect("restart");
+
+    let token = token(&cluster, "--commit-lease").await;
+    ask(&cluster, "cluster transfer").await;
+    ask(&cluster, &format!("ack default w {token}")).await;
+    assert_eq!(ledger(&cluster, "w").await, [1, 0]);
+}
+
+#[tokio::test]
 async fn leases_are_recorded_only_once_every_node_can_read_them() {
     let mut cluster = cluster(2, &["--protocol-version-max", "13"]).await;
     ask(&cluster, "proxy create default w").await;

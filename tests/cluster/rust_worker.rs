@@ -115,7 +115,7 @@ async fn a_worker_takes_only_what_it_runs_and_drains_through_a_failover() {
     let client = connect(&cluster).await;
     let (stop, stopped) = oneshot::channel::<()>();
     let worker = client.worker(Name::default_channel(), jobs()).concurrency(2).until(stopped);
-    let worker = tokio::spawn(worker.run(handler));
+    let worker = tokio::spawn(async { worker.run(handler).await.expect("the worker goes on") });
     let mut running = [soon(starts.recv()).await.unwrap(), soon(starts.recv()).await.unwrap()];
     running.sort_unstable();
     assert_eq!(running, [1, 2]);
@@ -127,7 +127,7 @@ async fn a_worker_takes_only_what_it_runs_and_drains_through_a_failover() {
         cluster.drain("default", "w", "4").await.iter().map(|event| event["seq"].clone()).collect();
     assert_eq!(others, [3, 4, 5]);
     may_end.add_permits(2);
-    soon(worker).await.unwrap().unwrap();
+    soon(worker).await.unwrap();
     assert_eq!(ledger(&cluster.status().await.unwrap())["acked"], 5);
 }
 

@@ -58,6 +58,15 @@ pub(crate) enum LeaseRequest {
 }
 
 impl LeaseRequest {
+    /// Whether it is a pull that must not be answered before its leases are committed.
+    pub fn asks_to_commit(&self) -> bool {
+        match self {
+            LeaseRequest::Pull(leased) => leased.terms.commit,
+            LeaseRequest::NamedPull(named) => named.leased.terms.commit,
+            _ => false,
+        }
+    }
+
     /// Whether the answer is a `SettleConfirmed`.
     pub fn is_confirmed(&self) -> bool {
         match self {

@@ -23,7 +23,7 @@ use crate::support::env::Runtime;
 use crate::support::log::info;
 use crate::support::planted::{Bug, planted};
 use crate::types::{ChannelId, ProxyId, Rejection, Seq, Tenure, Timestamp, limits};
-use crate::wire::{DELAYS_SINCE, LeaseRule, PullNamed};
+use crate::wire::{DELAYS_SINCE, LeaseRule, PullNamed, RECORDED_LEASES_SINCE};
 
 /// Requests taken before the next poll.
 const ROUND_REQUESTS: usize = 1024;
@@ -59,6 +59,7 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         handovers: 0,
         handover_waiters: Vec::new(),
         version_check: Timestamp(0),
+        was_asked_to_commit: false,
         driver: None,
         overtaken: false,
         next_token: 1,
@@ -107,6 +108,8 @@ struct Task<C: Cluster, E> {
     handover_waiters: Vec<oneshot::Sender<()>>,
     /// When the members' versions are checked next.
     version_check: Timestamp,
+    /// Whether a pull has asked for committed leases in this tenure.
+    was_asked_to_commit: bool,
     /// Set while this node serves.
     driver: Option<Driver>,
     /// The machine has applied a later tenure, so another leader delivers now.
@@ -216,6 +219,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 driver.begin_handover(now);
             }
         }
+        self.was_asked_to_commit = false;
         self.check_versions();
         self.overtaken = false;
         // Reading the state drops the best-effort events of the previous tenure.
@@ -226,10 +230,20 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.shared.set_subscribers(BTreeMap::new());
     }
 
+    /// Whether leases may be recorded. A member that this node has not met does not stop what a client
+    /// asks for: no worker could start while that member is down.
+    fn may_record_leases(&self) -> bool {
+        if self.was_asked_to_commit {
+            self.cluster.common_version() >= RECORDED_LEASES_SINCE
+        } else {
+            self.cluster.may_record_leases()
+        }
+    }
+
     /// Lets the driver record leases and jobs if all members can read the records.
     fn check_versions(&mut self) {
+        let (is_on, now) = (self.may_record_leases(), self.cluster.now());
         let Some(driver) = &mut self.driver else { return };
-        let (is_on, now) = (self.cluster.may_record_leases(), self.cluster.now());
         let has_jobs = self.cluster.may_record_jobs();
         self.cluster.read_pair(|machines| {
             driver.set_recording(&machines, is_on, now);
@@ -481,7 +495,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             }
         }
         let now = self.cluster.now();
-        if self.version_check <= now {
+        let is_first_to_ask = !self.was_asked_to_commit && request.asks_to_commit();
+        self.was_asked_to_commit |= is_first_to_ask;
+        if is_first_to_ask || self.version_check <= now {
             self.check_versions();
         }
         // A session without a kind has been dropped.
@@ -648,7 +664,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                         done(Err(self.cluster.not_serving()))
                     }
                     Command::RecordLeases { .. } | Command::SettleUnwanted(_)
-                        if !self.cluster.may_record_leases() =>
+                        if !self.may_record_leases() =>
                     {
                         done(Err(self.cluster.not_serving()))
                     }

@@ -102,8 +102,7 @@ impl Driver {
 }
 
 fn not_recording() -> Rejection {
-    let message =
-        "leases cannot be committed yet: not all nodes are known to speak protocol version 14";
+    let message = "leases cannot be committed yet: not all nodes speak protocol version 14";
     Rejection::new(Code::VersionMismatch, message)
-        .hint("start and upgrade every node, and remove `protocol_version_max` from its settings")
+        .hint("upgrade every node, and remove `protocol_version_max` from its settings")
 }
