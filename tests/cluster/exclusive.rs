@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aqueduct::client::{Client, DeliveryToken, Options, SubscribeOptions, Subscriber, Verdict};
+use aqueduct::types::limits::SESSION_STALL_MS;
 use aqueduct::types::{Code, Lease, Name, Property, Qos, Start, Tenure};
 use serde_json::{Value, json};
 
@@ -145,8 +146,6 @@ async fn a_holder_that_does_not_pull_is_replaced_once_its_connection_is_silent()
     let cluster = crate::support::cluster(1, &[]).await;
     cluster.lines(&["proxy", "create", "default", "w", "--qos", "exclusive_consumer=true"]).await;
     let durable = || SubscribeOptions::durable(Name::new("w").expect("a name"));
-    let heard = client(&cluster, "heard").await;
-    let holder = heard.puller(Name::default_channel(), durable()).await.expect("attach");
     // Without pings, a client looks like one whose host has lost power.
     let never = Duration::MAX;
     let options = Options {
@@ -155,13 +154,24 @@ async fn a_holder_that_does_not_pull_is_replaced_once_its_connection_is_silent()
         ..Options::new(cluster.local.servers())
     };
     let silent = Client::connect(options).await.expect("connect");
-    let _next = silent.puller(Name::default_channel(), durable()).await.expect("attach");
-    let last = client(&cluster, "last").await;
-    let mut standby = consumer(&last).await;
+    let _holder = silent.puller(Name::default_channel(), durable()).await.expect("attach");
+    let is_held = |status: &Value| status["channels"][0]["proxies"][0]["clients"] == 1;
+    cluster.until("the silent client is the first", is_held).await;
     cluster.lines(&["pub", "default", "one"]).await;
 
+    // The node would end the silent connection only after `SESSION_STALL_MS`.
+    let heard = client(&cluster, "heard").await;
+    let mut next = heard.puller(Name::default_channel(), durable()).await.expect("attach");
+    let fetched = next.fetch(1, Duration::from_millis(SESSION_STALL_MS / 2)).await.expect("pull");
+    assert_eq!(fetched.len(), 1, "the standby takes over");
+    next.ack(&[1]).await.expect("room");
+    next.flush().await.expect("confirmed");
+
+    let last = client(&cluster, "last").await;
+    let mut standby = consumer(&last).await;
+    cluster.lines(&["pub", "default", "two"]).await;
     let none = tokio::time::timeout(Duration::from_secs(3), standby.next_batch()).await;
     assert!(none.is_err(), "a holder that pings may pause: {none:?}");
-    drop(holder);
-    assert!(take(&mut standby, 1).await.contains_key(&1));
+    drop(next);
+    assert!(take(&mut standby, 1).await.contains_key(&2));
 }

@@ -34,7 +34,7 @@ pub(crate) struct HolderState {
     /// When it last did.
     heard: Option<Timestamp>,
     /// One of its leases expired without any message from it, and none has come since.
-    silent: bool,
+    unresponsive: bool,
     /// The latest end of the leases that it got, including those that are settled.
     leases_end: Timestamp,
     /// When a standby replaces it, unless its node pulls again or detaches it.
@@ -79,7 +79,8 @@ impl HolderState {
 
     /// Records a sign of life from the holder.
     pub fn hear(&mut self) {
-        (self.spoke, self.silent) = (true, false);
+        self.spoke = true;
+        self.unresponsive = false;
     }
 
     /// Timestamps the latest sign of life.
@@ -148,8 +149,9 @@ impl Queue {
                 lost = None;
             }
             lost.into_iter().for_each(|lost| self.take_back(|at| at == lost));
-            (self.holder_state.spoke, self.holder_state.heard, self.holder_state.silent) =
-                (false, None, false);
+            self.holder_state.spoke = false;
+            self.holder_state.heard = None;
+            self.holder_state.unresponsive = false;
             active.into_iter().for_each(|consumer| self.turns.insert(consumer));
         }
     }
@@ -189,9 +191,9 @@ impl Queue {
     /// Records that a consumer's connection has fallen silent, or is heard again.
     pub fn set_silent(&mut self, consumer: ConsumerKey, is_silent: bool) {
         if is_silent {
-            self.unheard.insert(consumer);
+            self.silent.insert(consumer);
         } else {
-            self.unheard.remove(&consumer);
+            self.silent.remove(&consumer);
         }
     }
 
@@ -200,28 +202,28 @@ impl Queue {
         &self,
         consumers: impl Iterator<Item = (&'a ConsumerKey, &'a ConsumerIdentity)> + Clone,
     ) -> Option<ConsumerIdentity> {
-        let heard = consumers.clone().filter(|(key, _)| !self.unheard.contains(key));
+        let heard = consumers.clone().filter(|(key, _)| !self.silent.contains(key));
         heard.chain(consumers).next().map(|(_, identity)| *identity)
     }
 
     /// Handles a lease that expired at `due`. Returns true if its consumer is the holder, was
-    /// silent for the whole lease, and a standby exists: then the holder failed, not the event.
-    pub fn falls_silent(&mut self, consumer: ConsumerKey, due: Timestamp) -> bool {
+    /// unresponsive for the whole lease, and a standby exists: then the holder failed, not the event.
+    pub fn blames_holder(&mut self, consumer: ConsumerKey, due: Timestamp) -> bool {
         let ack_wait_ms = self.definition.service.ack_wait_ms;
         let spoke =
             self.holder_state.heard.is_some_and(|heard| heard.plus_millis(ack_wait_ms) > due);
         if self.holder_state.active != Some(consumer) || spoke {
             return false;
         }
-        self.holder_state.silent = true;
+        self.holder_state.unresponsive = true;
         self.successor().is_some()
     }
 
-    /// The standby that replaces a silent holder: the one that attached next after it. While there
-    /// is one, the holder gets no more events.
+    /// The standby that replaces an unresponsive holder: the one that attached next after it. While
+    /// there is one, the holder gets no more events.
     pub fn successor(&self) -> Option<ConsumerIdentity> {
-        let silent = self.holder_state.active.filter(|_| self.holder_state.silent)?;
-        let later = self.attached.range((Bound::Excluded(silent), Bound::Unbounded));
+        let holder = self.holder_state.active.filter(|_| self.holder_state.unresponsive)?;
+        let later = self.attached.range((Bound::Excluded(holder), Bound::Unbounded));
         let in_turn = later.chain(&self.attached);
         self.first_heard(in_turn.filter(|(_, identity)| Some(**identity) != self.definition.holder))
     }
@@ -233,15 +235,14 @@ impl Queue {
     fn replace_idle(&mut self, consumers: &Consumers, now: Timestamp) -> Option<ConsumerIdentity> {
         let active = self.holder_state.active?;
         let pulls_end = consumers.worker_deadline(active);
-        let seems_gone = self.unheard.contains(&active) && !consumers.wants(active);
+        let seems_gone = self.silent.contains(&active) && !consumers.wants(active);
         if pulls_end.is_none() && !seems_gone {
             return None;
         }
         let mut others =
             self.attached.iter().filter(|(_, id)| Some(**id) != self.definition.holder);
         // A standby without demand may be at the same node.
-        let next =
-            *others.find(|(key, _)| consumers.wants(**key) && !self.unheard.contains(key))?.1;
+        let next = *others.find(|(key, _)| consumers.wants(**key) && !self.silent.contains(key))?.1;
         let leases_end = self.holder_state.leases_end;
         let deadline = pulls_end.map(|end| end.max(leases_end).plus_millis(DETACH_WAIT_MS));
         self.holder_state.detach_deadline = deadline.filter(|deadline| *deadline > now);
@@ -249,9 +250,9 @@ impl Queue {
     }
 
     /// Proposes a new holder if one is needed. A holder that detached is replaced at once by the
-    /// earliest standby, and a silent one by its successor. A holder that a new leader has not seen
-    /// yet gets time to return; that time keeps running while standbys come and go. It also stays for
-    /// as long as it has protected leases.
+    /// earliest standby, and an unresponsive one by its successor. A holder that a new leader has not
+    /// seen yet gets time to return; that time keeps running while standbys come and go. It also stays
+    /// for as long as it has protected leases.
     pub fn propose_holder(&mut self, consumers: &Consumers, now: Timestamp) -> Option<Action> {
         self.holder_state.pause = self.holder_state.pause.filter(|pause| *pause > now);
         self.holder_state.has_leases = false;

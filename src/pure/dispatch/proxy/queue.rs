@@ -98,7 +98,7 @@ pub(crate) struct Queue {
     /// events: a connection through a dead relay is closed only after seconds.
     pub(crate) abandoned: BTreeMap<ConsumerKey, ConsumerKey>,
     /// The attached consumers on whose connections nothing has arrived for [`limits::HOLDER_RETURN_MS`].
-    pub(crate) unheard: BTreeSet<ConsumerKey>,
+    pub(crate) silent: BTreeSet<ConsumerKey>,
     /// Detached consumers that still have events in flight.
     pub(crate) left: BTreeMap<ConsumerKey, ConsumerIdentity>,
     /// The size of `left` after those without events in flight were last removed.
@@ -157,7 +157,7 @@ impl Queue {
             lease_check: None,
             attached: BTreeMap::new(),
             abandoned: BTreeMap::new(),
-            unheard: BTreeSet::new(),
+            silent: BTreeSet::new(),
             left: BTreeMap::new(),
             left_pruned: 0,
             holder_state: HolderState::default(),
@@ -227,7 +227,7 @@ impl Queue {
     pub fn leave(&mut self, consumer: ConsumerKey, departure: Departure) {
         let identity = self.attached.remove(&consumer);
         self.turns.remove(consumer);
-        self.unheard.remove(&consumer);
+        self.silent.remove(&consumer);
         self.abandoned.remove(&consumer);
         // Its claim may have been a late one, so that the earlier connection is still in use.
         for (earlier, _) in self.abandoned.extract_if(.., |_, later| *later == consumer) {
@@ -734,7 +734,7 @@ impl Queue {
         }
         let awaits_demand = !expired.is_empty() && view.dead_letters_on_demand(self.id);
         for (seq, consumer, due, failure) in expired {
-            if self.falls_silent(consumer, due) {
+            if self.blames_holder(consumer, due) {
                 self.requeue(seq, None);
             } else if awaits_demand && self.window.get(seq).is_some_and(|slot| slot.is_lenient) {
                 self.count_failure(seq, self.pause_after(seq, now), failure);
