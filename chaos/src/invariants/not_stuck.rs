@@ -19,10 +19,10 @@
 //! timestamp has reached its start time.
 //!
 //! The time without a client does not count, but clients that come and go do not restart the wait.
-//! Where commits are slow, each client that leaves an exclusive consumer adds one commit: it may have
-//! been chosen as the holder, and the next one is known only after another commit.
+//! An exclusive consumer delivers only to its earliest client, once a commit has made that the holder.
+//! If that client leaves, the time that it has waited for the commit does not count either.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::dates::Dates;
 use super::definitions::Definitions;
@@ -68,11 +68,12 @@ struct Consumer {
     exclusive: bool,
     /// 0: not known.
     in_flight_max: u64,
-    clients: BTreeSet<String>,
+    /// In order of arrival.
+    clients: Vec<String>,
+    /// Since when the first of `clients` has been the first.
+    first_since: u64,
     /// When its last client left.
     left_at: u64,
-    /// When its clients left, if it is exclusive.
-    departures: Vec<u64>,
     suspended: bool,
     /// The most events that a status counted as settled without a delivery, as is due.
     excluded: u64,
@@ -146,9 +147,7 @@ impl NotStuck {
             }
             let full = consumer.in_flight_max > 0 && proxy.in_flight >= consumer.in_flight_max;
             let leased = full || consumer.exclusive || proxy.pending <= proxy.in_flight;
-            consumer.departures.retain(|left_at| *left_at > consumer.fine);
-            let handovers = consumer.departures.len() as u64 * self.commit_delay;
-            let allowed = self.stuck_after + handovers + if leased { consumer.ack_wait } else { 0 };
+            let allowed = self.stuck_after + if leased { consumer.ack_wait } else { 0 };
             let grace = GRACE.min(GRACE_UNTIL.saturating_sub(consumer.ack_wait));
             let elected = self.tenure.1.min(consumer.fine + allowed);
             // A status can show the room that an ack has made before the ack is confirmed. The wait
@@ -216,14 +215,23 @@ impl Invariant for NotStuck {
                     let waited = |since| at - consumer.left_at.saturating_sub(since);
                     consumer.fine = waited(consumer.fine);
                     consumer.leased_at = waited(consumer.leased_at);
+                    consumer.first_since = at;
                 }
-                consumer.clients.insert(record.by.clone());
+                if !consumer.clients.contains(&record.by) {
+                    consumer.clients.push(record.by.clone());
+                }
             }
             What::Detached { consumer, .. } => {
                 let consumer = entry(&mut self.consumers, consumer);
-                if consumer.clients.remove(&record.by) {
+                if consumer.exclusive && consumer.clients.first() == Some(&record.by) {
+                    let committed_at = at.min(consumer.first_since + self.commit_delay);
+                    let waited_from = consumer.fine.max(consumer.first_since);
+                    consumer.fine += committed_at.saturating_sub(waited_from);
+                    consumer.first_since = at;
+                }
+                if consumer.clients.contains(&record.by) {
+                    consumer.clients.retain(|client| *client != record.by);
                     consumer.left_at = at;
-                    consumer.departures.extend(consumer.exclusive.then_some(at));
                 }
             }
             What::Publish { asks, .. } if asks.start_ms > 0 => {
@@ -419,18 +427,20 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_leaves_an_exclusive_consumer_adds_one_slow_commit() {
+    fn only_the_commit_for_a_chosen_holder_that_leaves_is_excused() {
         let commit_delay = std::time::Duration::from_secs(2);
         let slow = || NotStuck::new(&Rules { commit_delay, ..Rules::default() });
-        let after = |ms| {
-            let story = story().subscribed_as(0, &[("exclusive_consumer", "true")]).attached();
-            let healed = story.event(1, 1).phase(Phase::Heal).wait(1000);
-            waits(healed.by("w/2").attached().detached().wait(ms))
+        let story_of = |leaver, leaves_ms, ends_ms: u64| {
+            let story = story().subscribed_as(0, &[("exclusive_consumer", "true")]);
+            let both = story.event(1, 1).phase(Phase::Heal).attached().by("w/2").attached();
+            waits(both.wait(leaves_ms).by(leaver).detached().wait(ends_ms - leaves_ms))
         };
-        holds(slow(), after(33_900));
-        catches(slow(), after(34_100), "got nothing");
-        catches(one(), after(32_100), "got nothing");
-        catches(slow(), waits(healed().by("w/2").attached().detached().wait(1001)), "got nothing");
+        holds(slow(), story_of("w/1", 1_000, 33_900));
+        catches(slow(), story_of("w/1", 1_000, 34_100), "got nothing");
+        holds(slow(), story_of("w/1", 9_000, 34_900));
+        catches(slow(), story_of("w/1", 9_000, 35_100), "got nothing");
+        catches(slow(), story_of("w/2", 1_000, 33_100), "got nothing");
+        catches(one(), story_of("w/1", 1_000, 33_100), "got nothing");
     }
 
     #[test]

@@ -371,6 +371,7 @@ impl Run<'_> {
             servers: testbed.servers(),
             token: String::new(),
             recorder: self.recorder.clone(),
+            commit_time: Duration::ZERO,
         };
         let running = load.start(world, self.seed).await.context("start the load")?;
         let http: Vec<String> = testbed.nodes().into_iter().map(|node| node.http_addr).collect();

@@ -251,6 +251,7 @@ async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::
         servers: cluster.servers(),
         token: String::new(),
         recorder: Arc::new(DiskWitness::new(plan, cluster, scribe)),
+        commit_time: plan.cluster.placement.commits(1),
     };
     plan.properties.set_on_channel(cluster).await?;
     let running = plan.load.clone().start(load, plan.seed).await?;

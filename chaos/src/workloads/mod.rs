@@ -81,6 +81,8 @@ pub struct World<N, E> {
     /// The cluster's client token; empty: none.
     pub token: String,
     pub recorder: Arc<dyn Recorder>,
+    /// What slow disks and long links add to one commit.
+    pub commit_time: Duration,
 }
 
 impl<N, E: Clone> Clone for World<N, E> {
@@ -91,6 +93,7 @@ impl<N, E: Clone> Clone for World<N, E> {
             servers: self.servers.clone(),
             token: self.token.clone(),
             recorder: self.recorder.clone(),
+            commit_time: self.commit_time,
         }
     }
 }

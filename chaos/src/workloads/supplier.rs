@@ -20,6 +20,9 @@ use crate::history::{Content, EventId, EventQos, Outcome, Place, What, body};
 
 /// Delay before retrying after a failed start.
 const AGAIN: Duration = Duration::from_millis(100);
+/// The slow commits that the last repeats may take beyond their deadline. Opening the lane and a publish
+/// need one each, and an entry that arrives during a sync waits for two.
+const LAST_COMMITS: u32 = 4;
 
 /// The actor that publishes on one lane.
 pub struct Supplier<N, E> {
@@ -154,7 +157,7 @@ impl<N: Net, E: Runtime> Supplier<N, E> {
         let mut deadline = Duration::from_millis(self.spec.deadline_ms);
         // A deadline that is shorter than a slow commit would leave the last outcomes unknown for ever.
         if self.is_done_making() {
-            deadline = deadline.max(PublishOptions::default().deadline);
+            deadline += LAST_COMMITS * self.actor.world.commit_time;
         }
         let options = PublishOptions {
             lane,

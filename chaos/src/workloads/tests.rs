@@ -123,6 +123,7 @@ fn world(addr: &str, memory: &Arc<Memory>) -> World<TcpNet, TokioRuntime> {
         servers: vec![addr.to_string()],
         token: String::new(),
         recorder: memory.clone(),
+        commit_time: Duration::ZERO,
     }
 }
 
