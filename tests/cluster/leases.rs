@@ -285,23 +285,67 @@ async fn jobs_that_always_fail_hold_up_no_other() {
     assert_eq!(ledger(&cluster, "w").await, [1, 10]);
 }
 
-#[tokio::test]
-async fn a_lease_is_committed_while_a_member_that_the_leader_has_not_met_is_down() {
+/// Two nodes that have not met the third, which is down. The proxy `w` has two events, and the log has no
+/// command of protocol version 14.
+async fn without_the_third_node() -> (Cluster, Http) {
     let mut cluster = cluster(3, &[]).await;
     // Unlike `pub`, this logs no command of a newer protocol.
     let http = Http::new(&cluster.local.http_addrs()[0]);
     ask(&cluster, "proxy create default w --ack-wait-ms 1h").await;
-    http.json("POST", "/v1/channels/default/events", json!("job")).await.json(200);
+    for _ in 0..2 {
+        http.json("POST", "/v1/channels/default/events", json!("job")).await.json(200);
+    }
     for node in &mut cluster.local.nodes {
         node.kill().await.expect("kill");
     }
     let [first, second, _] = &mut cluster.local.nodes[..] else { unreachable!("three nodes") };
     tokio::try_join!(first.restart(), second.restart()).expect("restart");
+    (cluster, http)
+}
 
+#[tokio::test]
+async fn a_lease_is_committed_while_a_member_that_the_leader_has_not_met_is_down() {
+    let (cluster, _) = without_the_third_node().await;
     let token = token(&cluster, "--commit-lease").await;
     ask(&cluster, "cluster transfer").await;
     ask(&cluster, &format!("ack default w {token}")).await;
     assert_eq!(ledger(&cluster, "w").await, [1, 0]);
+}
+
+#[tokio::test]
+async fn a_pull_with_an_id_commits_its_lease_while_a_member_that_the_leader_has_not_met_is_down() {
+    let (mut cluster, http) = without_the_third_node().await;
+    ask(&cluster, "cluster transfer 1").await;
+    let pull = async |id: &str| {
+        let pull = json!({"id": id, "max": 1, "wait_ms": 10_000});
+        http.json("POST", PULL, pull).await.json(200)["deliveries"][0]["seq"].clone()
+    };
+    assert_eq!(pull("first").await, 1);
+    let leader = cluster.local.node(1).expect("a member");
+    leader.kill().await.expect("kill");
+    leader.restart().await.expect("restart");
+    ask(&cluster, "cluster transfer 2").await;
+    assert_eq!(pull("second").await, 2);
+    assert_eq!(pull("first").await, 1);
+}
+
+#[tokio::test]
+async fn records_of_leases_stay_current_when_a_member_with_an_older_protocol_comes_back() {
+    let (mut cluster, http) = without_the_third_node().await;
+    ask(&cluster, "cluster transfer 1").await;
+    let first = token(&cluster, "--commit-lease").await;
+    let third = cluster.local.node(3).expect("a member");
+    third.extra = vec!["--protocol-version-max".into(), "13".into()];
+    third.restart().await.expect("restart");
+    cluster.audit().await;
+    ask(&cluster, "cluster transfer 2").await;
+
+    token(&cluster, "--commit-lease").await;
+    let released = http.json("POST", SETTLE, json!({"release": [first]})).await.json(200);
+    assert_eq!(released["results"][0]["ok"], true, "{released}");
+    ask(&cluster, "cluster transfer 1").await;
+    let left = left_for_others(&cluster, "w").await;
+    assert_eq!(left.iter().map(|event| &event["seq"]).collect::<Vec<_>>(), [1]);
 }
 
 #[tokio::test]

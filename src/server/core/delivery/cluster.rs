@@ -51,7 +51,7 @@ pub trait Cluster: Clone + Send + Sync + 'static {
         }
     }
 
-    /// Whether all members are known to read lease records.
+    /// Whether all members are known to read lease records, or the log has commands of their version.
     fn may_record_leases(&self) -> bool {
         self.common_version() >= RECORDED_LEASES_SINCE
     }

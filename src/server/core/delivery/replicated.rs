@@ -34,7 +34,9 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
     }
 
     fn may_record_leases(&self) -> bool {
-        self.may_log(ProtocolLevel::V14)
+        // Records that were no longer kept current would still bind the next leader.
+        Replica::read(self, Machine::level) >= ProtocolLevel::V14
+            || self.may_log(ProtocolLevel::V14)
     }
 
     fn may_record_jobs(&self) -> bool {

@@ -62,7 +62,7 @@ impl LeaseRequest {
     pub fn asks_to_commit(&self) -> bool {
         match self {
             LeaseRequest::Pull(leased) => leased.terms.commit,
-            LeaseRequest::NamedPull(named) => named.leased.terms.commit,
+            LeaseRequest::NamedPull(named) => named.leased.terms.commit || named.id.is_some(),
             _ => false,
         }
     }

@@ -59,7 +59,7 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         handovers: 0,
         handover_waiters: Vec::new(),
         version_check: Timestamp(0),
-        was_asked_to_commit: false,
+        has_promised_commit: false,
         driver: None,
         overtaken: false,
         next_token: 1,
@@ -108,8 +108,8 @@ struct Task<C: Cluster, E> {
     handover_waiters: Vec<oneshot::Sender<()>>,
     /// When the members' versions are checked next.
     version_check: Timestamp,
-    /// Whether a pull has asked for committed leases in this tenure.
-    was_asked_to_commit: bool,
+    /// Whether a pull that asks for committed leases has been accepted in this tenure.
+    has_promised_commit: bool,
     /// Set while this node serves.
     driver: Option<Driver>,
     /// The machine has applied a later tenure, so another leader delivers now.
@@ -219,7 +219,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 driver.begin_handover(now);
             }
         }
-        self.was_asked_to_commit = false;
+        self.has_promised_commit = false;
         self.check_versions();
         self.overtaken = false;
         // Reading the state drops the best-effort events of the previous tenure.
@@ -230,14 +230,9 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.shared.set_subscribers(BTreeMap::new());
     }
 
-    /// Whether leases may be recorded. A member that this node has not met does not stop what a client
-    /// asks for: no worker could start while that member is down.
+    /// Whether leases are recorded. A promise holds whichever member comes back later.
     fn may_record_leases(&self) -> bool {
-        if self.was_asked_to_commit {
-            self.cluster.common_version() >= RECORDED_LEASES_SINCE
-        } else {
-            self.cluster.may_record_leases()
-        }
+        self.has_promised_commit || self.cluster.may_record_leases()
     }
 
     /// Lets the driver record leases and jobs if all members can read the records.
@@ -495,9 +490,12 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             }
         }
         let now = self.cluster.now();
-        let is_first_to_ask = !self.was_asked_to_commit && request.asks_to_commit();
-        self.was_asked_to_commit |= is_first_to_ask;
-        if is_first_to_ask || self.version_check <= now {
+        // A member that this node has not met does not count: no worker could start while it is down.
+        let is_first_promise = !self.has_promised_commit
+            && request.asks_to_commit()
+            && self.cluster.common_version() >= RECORDED_LEASES_SINCE;
+        self.has_promised_commit |= is_first_promise;
+        if is_first_promise || self.version_check <= now {
             self.check_versions();
         }
         // A session without a kind has been dropped.

@@ -109,6 +109,9 @@ fn serves_existing_state(command: &Command) -> bool {
             | Command::RemoveSchedule { .. }
             | Command::ConfirmImportUpdate { .. }
             | Command::LoadPage { .. }
+            // Before the first one, the delivery task checks the members.
+            | Command::RecordLeases { .. }
+            | Command::SettleUnwanted(_)
             // Before the first one, which creates `@system`, the leader asks every member.
             | Command::Announce(_)
     )
