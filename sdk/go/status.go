@@ -132,7 +132,7 @@ func (q *Queue[T]) Status(ctx context.Context, job Accepted) (JobStatus, error) 
 		answer, e := q.status(ctx, job, "", 0)
 		if e.isOfOlderNode() {
 			e = &Error{
-				Code: "version_mismatch", Hint: "upgrade all nodes",
+				Code: "version_mismatch", Hint: "upgrade all nodes, and remove their protocol_version_max",
 				Message: "for the status of a job, all nodes must be of release 0.6.0 or later",
 			}
 		}

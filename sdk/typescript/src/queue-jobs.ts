@@ -72,7 +72,8 @@ export class QueueJobs {
     const answer = await this.#ask({ ...job, id }).catch((error: unknown) => {
       if (!(error instanceof AqueductError && error.code === "version_mismatch")) throw error;
       const message = "the status of a job needs all nodes to be of release 0.6.0 or later";
-      throw new AqueductError({ code: error.code, message, hint: "upgrade all nodes" }, error.status);
+      const hint = "upgrade all nodes, and remove their protocol_version_max";
+      throw new AqueductError({ code: error.code, message, hint }, error.status);
     });
     return {
       id: answer.id ?? id,

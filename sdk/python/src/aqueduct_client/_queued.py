@@ -53,7 +53,8 @@ class Queued:
         found = await _status.ask(self._session, self._channel, QUEUE_PROXY, **self._name)
         if found is None:
             message = "a node is too old to tell the status of a job"
-            raise AqueductError("version_mismatch", message, "upgrade all nodes to 0.6.0 or later")
+            hint = "upgrade all nodes to 0.6.0 or later, and remove their protocol_version_max"
+            raise AqueductError("version_mismatch", message, hint)
         progress = found.progress.data if found.progress else None
         result = found.result.data if found.result else None
         return JobStatus(

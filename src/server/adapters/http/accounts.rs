@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::error::no_leader;
 use super::{Options, limits};
 use crate::client::{self, AdminClient, AdminOptions, Client};
 use crate::core::access::{self, Principal, unknown_user};
@@ -186,9 +187,7 @@ impl Account {
         });
         // Longer than one attempt, whose own error says more.
         let wait = limits::WAIT_MAX + Duration::from_secs(1);
-        tokio::time::timeout(wait, connected).await.unwrap_or_else(|_| {
-            Err(Rejection::new(Code::NoLeader, "no leader has answered").hint("try again"))
-        })
+        tokio::time::timeout(wait, connected).await.unwrap_or_else(|_| Err(no_leader()))
     }
 
     /// A further client, which the account does not keep.

@@ -9,6 +9,13 @@ use utoipa::ToSchema;
 use crate::client::{AdminError, TransactionError};
 use crate::types::{Code, Rejection};
 
+/// The answer to a request that has waited in vain for the leader.
+pub(super) fn no_leader() -> Rejection {
+    Rejection::new(Code::NoLeader, "no leader has answered").hint(
+        "try again; if this lasts, a majority of the nodes may be down: see `aqueduct status --stale`",
+    )
+}
+
 /// Why a request was refused or has failed.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 #[schema(as = Error)]

@@ -13,6 +13,7 @@ use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::adapters::http::accounts::Account;
+use crate::adapters::http::error::no_leader;
 use crate::adapters::http::{ApiError, limits};
 use crate::client::{Ack, Client, ExpiredOnArrival, PublishError, PublishOptions, Publisher};
 use crate::types::limits::{LANE_IN_FLIGHT_MAX, LANES_PER_SESSION_MAX};
@@ -119,8 +120,7 @@ impl Publishers {
         let opened = cell.get_or_try_init(|| async {
             SharedLane::open(&self.client(account).await?, channel).await
         });
-        let late =
-            |_| Err(Rejection::new(Code::NoLeader, "no leader has answered").hint("try again"));
+        let late = |_| Err(no_leader());
         timeout(limits::WAIT_MAX, opened).await.unwrap_or_else(late).map_err(super::answer::refused)
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
+use crate::adapters::http::error::no_leader;
 use crate::adapters::http::warning::Warning;
 use crate::adapters::http::{ApiError, Caller, limits};
 use crate::core::filter::Origin;
@@ -65,9 +66,7 @@ pub async fn current(
 ) -> Result<KnownProxy, ApiError> {
     // Boxed, so that the admin client does not add to the size of every waiting poll.
     let found = timeout(limits::WAIT_MAX, Box::pin(look_up(caller, channel, proxy))).await;
-    let found = found.map_err(|_| {
-        Rejection::new(Code::NoLeader, "no leader has answered").hint("try again")
-    })??;
+    let found = found.map_err(|_| no_leader())??;
     found.ok_or_else(|| unknown(channel, proxy))
 }
 
