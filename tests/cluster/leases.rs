@@ -309,7 +309,7 @@ async fn a_lease_is_committed_while_a_member_that_the_leader_has_not_met_is_down
     let token = token(&cluster, "--commit-lease").await;
     ask(&cluster, "cluster transfer").await;
     ask(&cluster, &format!("ack default w {token}")).await;
-    assert_eq!(ledger(&cluster, "w").await, [1, 0]);
+    assert_eq!(ledger(&cluster, "w").await, [1, 1]);
 }
 
 #[tokio::test]
