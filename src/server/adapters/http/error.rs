@@ -7,13 +7,15 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::client::{AdminError, TransactionError};
-use crate::types::{Code, Rejection};
+use crate::types::{Code, Rejection, advice};
 
 /// The answer to a request that has waited in vain for the leader.
 pub(super) fn no_leader() -> Rejection {
-    Rejection::new(Code::NoLeader, "no leader has answered").hint(
-        "try again; if this lasts, a majority of the nodes may be down: see `aqueduct status --stale`",
-    )
+    Rejection::new(Code::NoLeader, "no leader has answered").hint(concat!(
+        "try again; if this lasts, ",
+        advice!(status_stale),
+        " shows whether a majority of the nodes is up"
+    ))
 }
 
 /// Why a request was refused or has failed.
