@@ -16,6 +16,8 @@ use crate::workloads::{LaneKind, SupplierSpec};
 
 /// Accepted requests that are kept to be repeated: enough to reach back over a failover.
 const KEPT: usize = 200;
+/// How long they are kept: half the default `dedup_window`, after which a repeat is a new event.
+const KEPT_FOR: Duration = Duration::from_secs(60);
 /// After so many requests an accepted one is repeated, as if its answer had been lost.
 const REPEAT_EVERY: u64 = 5;
 const SOURCE: &str = "/chaos";
@@ -36,6 +38,7 @@ pub struct HttpSupplier {
 struct Publication {
     events: Vec<(EventId, Vec<u8>)>,
     message: Message,
+    first_sent: Duration,
 }
 
 impl HttpSupplier {
@@ -59,12 +62,13 @@ impl HttpSupplier {
         for number in 1.. {
             let Some(events) = self.make().await else { return };
             let message = self.message(&events);
-            let publication = Publication { events, message };
+            let publication = Publication { events, message, first_sent: self.actor.now() };
             self.publish(&publication).await;
             self.actor.note("http_publishes", "");
             accepted.truncate(KEPT - 1);
             accepted.push_front(publication);
-            if number % REPEAT_EVERY == 0 {
+            accepted.retain(|kept| self.actor.now() < kept.first_sent + KEPT_FOR);
+            if number % REPEAT_EVERY == 0 && !accepted.is_empty() {
                 self.nodes.next_node();
                 let earlier = &accepted[self.actor.rng.usize(..accepted.len())];
                 self.publish(earlier).await;
@@ -121,7 +125,7 @@ impl HttpSupplier {
     }
 
     /// Sends the request until it is accepted, and records each attempt.
-    async fn publish(&mut self, Publication { events, message }: &Publication) {
+    async fn publish(&mut self, Publication { events, message, .. }: &Publication) {
         loop {
             for (event, body) in events {
                 self.actor.record(What::Publish {
