@@ -161,9 +161,12 @@ impl Queue {
 
     /// Detaches a consumer whose connection ended through no fault of its own. Its pushed events wait
     /// for its claim. Returns false, and does nothing, if it is not protected.
+    ///
+    /// If the connection was silent, no lease gets longer: its client has already had time to return.
     pub fn await_claim(&mut self, consumer: ConsumerKey, now: Timestamp) -> bool {
         let Some(&by) = self.records.protected.get(&consumer) else { return false };
         let is_holder = self.definition.holder == Some(by.identity);
+        let was_silent = self.silent.contains(&consumer);
         self.leave(consumer, Departure::LeavesLeases);
         self.register_absent(consumer, by);
         if is_holder {
@@ -173,6 +176,7 @@ impl Queue {
             let end = self.lease_until(self.claim_deadline(now));
             for entry in self.window.iter_mut().filter(|entry| entry.state.is_at(consumer)) {
                 if let State::InFlight { due, .. } = &mut entry.state {
+                    let end = if was_silent { end.min(*due) } else { end };
                     *due = if entry.length_ms.is_some() { end.max(*due) } else { end };
                 }
             }

@@ -149,6 +149,29 @@ fn a_consumer_that_does_not_return_holds_its_events_for_seconds() {
     assert_eq!(rig.after(1), [(2, 1, 2)]);
 }
 
+#[test]
+fn the_loss_of_a_relay_lengthens_no_lease_on_a_connection_that_was_silent() {
+    for (ack_wait_ms, is_silent, waits_ms) in [
+        (1_000, false, 4_000),
+        (1_000, true, 100),
+        (HOUR_MS, false, limits::CLAIM_WAIT_MS),
+        (HOUR_MS, true, limits::CLAIM_WAIT_MS),
+    ] {
+        let qos = Qos::from([(Property::AckWait, ack_wait_ms)]);
+        let (mut rig, proxy) = Rig::recording(qos, &["a"]);
+        rig.join(1, proxy, ONE);
+        assert_eq!(rig.run().0, [(1, 1, 1)]);
+        rig.join(2, proxy, PUSH);
+        rig.driver.set_silent(SESSION, is_silent);
+        assert_eq!(rig.after(900), []);
+
+        rig.drive(|driver, _, now| driver.await_claims(SESSION, now));
+        rig.driver.disconnect(SESSION, Departure::Lost);
+        assert_eq!(rig.after(waits_ms - 50), [], "{ack_wait_ms} {is_silent}");
+        assert_eq!(rig.after(50), [(2, 1, 2)], "{ack_wait_ms} {is_silent}");
+    }
+}
+
 /// A dead relay can leave a session open, which gets events after its client has connected again.
 #[test]
 fn an_abandoned_session_keeps_no_events_for_a_client_that_is_back() {
