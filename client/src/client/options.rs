@@ -32,7 +32,8 @@ pub struct Options {
     /// each request has its own deadline. Default: 10 s.
     pub connect_timeout: Duration,
     /// The client pings a server that has been silent for this long. Default: 400 ms. If the leader
-    /// hears nothing for 2 s, a standby can take an exclusive proxy from this client between fetches.
+    /// hears nothing for 2 s, a standby can take an exclusive proxy from this client between fetches,
+    /// and the loss of a relaying node does not lengthen its leases.
     pub ping_after: Duration,
     /// The client drops the connection to a server that has been silent for this long. Default: 1.2
     /// s.

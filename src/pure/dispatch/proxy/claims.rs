@@ -162,7 +162,8 @@ impl Queue {
     /// Detaches a consumer whose connection ended through no fault of its own. Its pushed events wait
     /// for its claim. Returns false, and does nothing, if it is not protected.
     ///
-    /// If the connection was silent, no lease gets longer: its client has already had time to return.
+    /// If the connection was silent, no lease gets longer, just as if it had stayed open. A client with
+    /// another route would be back by now.
     pub fn await_claim(&mut self, consumer: ConsumerKey, now: Timestamp) -> bool {
         let Some(&by) = self.records.protected.get(&consumer) else { return false };
         let is_holder = self.definition.holder == Some(by.identity);
