@@ -154,8 +154,8 @@ fn the_loss_of_a_relay_lengthens_no_lease_on_a_connection_that_was_silent() {
     for (ack_wait_ms, is_silent, waits_ms) in [
         (1_000, false, 4_000),
         (1_000, true, 100),
-        (HOUR_MS, false, limits::CLAIM_WAIT_MS),
-        (HOUR_MS, true, limits::CLAIM_WAIT_MS),
+        (3_600_000, false, limits::CLAIM_WAIT_MS),
+        (3_600_000, true, limits::CLAIM_WAIT_MS),
     ] {
         let qos = Qos::from([(Property::AckWait, ack_wait_ms)]);
         let (mut rig, proxy) = Rig::recording(qos, &["a"]);
