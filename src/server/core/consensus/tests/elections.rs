@@ -3,8 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use openraft::RaftLogReader;
+
 use crate::types::{NodeId, limits};
 
+use super::super::raft::log_store::RaftLog;
 use super::super::{MemberInfo, Timing};
 use super::rig::{DEADLINE, Rig, Supplier, host, until};
 
@@ -123,6 +126,11 @@ async fn a_new_leader_reads_nothing_that_its_followers_have() {
     fill(&rig).await;
     let reads = |rig: &Rig| rig.disks[&2].reads() + rig.disks[&3].reads();
     let before = reads(&rig);
+    // Where openraft probes depends on timing, so one probe is made here that surely starts on disk.
+    let store = rig.nodes[&2].shared().payloads.log.clone();
+    assert!(store.cached(1).is_none());
+    RaftLog::new(store, rig.nodes[&2].env().clone()).limited_get_log_entries(1, 10).await.unwrap();
+    assert_eq!(reads(&rig), before);
     rig.kill(1).await;
     fill(&rig).await;
     assert_eq!(reads(&rig), before);
@@ -162,8 +170,6 @@ async fn a_follower_that_lags_a_little_is_served_from_memory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_append_from_the_disk_goes_on_into_memory() {
-    use openraft::RaftLogReader;
-
     let mut rig = Rig::with_timing(1, 64 << 20, PATIENT).await;
     rig.tail_bytes = 64 << 10;
     rig.join(2).await;
@@ -175,8 +181,7 @@ async fn an_append_from_the_disk_goes_on_into_memory() {
     let last = rig.agree().await;
     let store = rig.nodes[&2].shared().payloads.log.clone();
     assert!(store.cached(1).is_none() && store.cached(last).is_some());
-    let mut log =
-        crate::core::consensus::raft::log_store::RaftLog::new(store, leader.env().clone());
+    let mut log = RaftLog::new(store, leader.env().clone());
     assert_eq!(log.limited_get_log_entries(1, last + 1).await.unwrap().len() as u64, last);
     assert_eq!(log.read_append(1, last + 1).await.unwrap().len() as u64, last);
     rig.stop().await;
