@@ -1,6 +1,6 @@
 # The image of a node, the agent and the command line; see docs/operate/containers.md. From the repository's root:
 #
-#   docker build -f deploy/docker/Dockerfile --build-arg AQUEDUCT_COMMIT=$(git rev-parse HEAD) -t aqueduct:0.6.0 .
+#   docker build -f deploy/docker/Dockerfile --build-arg AQUEDUCT_COMMIT=$(git rev-parse HEAD) -t aqueduct:0.7.0 .
 
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends jq

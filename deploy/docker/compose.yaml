@@ -18,7 +18,7 @@ x-secrets: &secrets
   read_only: true
 
 x-node: &node
-  image: aqueduct:0.6.0
+  image: aqueduct:0.7.0
   restart: unless-stopped
   # Your own settings, such as those for TLS.
   env_file: .env

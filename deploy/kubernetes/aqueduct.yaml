@@ -9,7 +9,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: aqueduct
     app.kubernetes.io/name: aqueduct
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   selector:
     app.kubernetes.io/name: aqueduct
@@ -27,7 +27,7 @@ metadata:
     app.kubernetes.io/component: nodes
     app.kubernetes.io/instance: aqueduct
     app.kubernetes.io/name: aqueduct
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   clusterIP: None
   # No node is ready before it has found the others.
@@ -47,7 +47,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: aqueduct
     app.kubernetes.io/name: aqueduct
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   maxUnavailable: 1
   selector:
@@ -61,7 +61,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: aqueduct
     app.kubernetes.io/name: aqueduct
-    app.kubernetes.io/version: 0.6.0
+    app.kubernetes.io/version: 0.7.0
 spec:
   replicas: 3
   serviceName: aqueduct-nodes
@@ -122,7 +122,7 @@ spec:
               app.kubernetes.io/name: aqueduct
       containers:
         - name: aqueduct
-          image: aqueduct:0.6.0
+          image: aqueduct:0.7.0
           resources:
             limits:
               memory: 1Gi

@@ -25,7 +25,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: aqueduct
-      image: aqueduct:0.6.0
+      image: aqueduct:0.7.0
       resources:
         limits:
           memory: 1Gi

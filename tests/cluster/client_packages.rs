@@ -144,7 +144,7 @@ async fn the_go_module_passes_its_linters_and_tests_and_serves_programs_outside_
             "$ROOT"/docs/guides/go.md
         gofmt -l . "$ROOT"/sdk/go | diff /dev/null -
         go mod init outside
-        go mod edit -require aqueduct.invalid/aqueduct@v0.6.0 \
+        go mod edit -require aqueduct.invalid/aqueduct@v0.7.0 \
             -replace aqueduct.invalid/aqueduct="$ROOT"/sdk/go
         go vet ./...
         cd "$ROOT"/sdk/go

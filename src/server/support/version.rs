@@ -19,12 +19,12 @@ pub fn set_commit(text: &str) {
     }
 }
 
-/// For `--version`: `0.6.0 (COMMIT)`.
+/// For `--version`: `0.7.0 (COMMIT)`.
 pub fn long() -> &'static str {
     WITH_COMMIT.get().map_or(VERSION, |(long, _)| long)
 }
 
-/// For status reports, as a semantic version with build metadata: `0.6.0+COMMIT`.
+/// For status reports, as a semantic version with build metadata: `0.7.0+COMMIT`.
 pub fn release() -> &'static str {
     WITH_COMMIT.get().map_or(VERSION, |(_, release)| release)
 }

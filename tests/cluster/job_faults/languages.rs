@@ -37,7 +37,7 @@ impl Programs {
                 cp "$programs"/program.{js,go} .
                 gofmt -l . | diff /dev/null -
                 go mod init faults
-                go mod edit -require aqueduct.invalid/aqueduct@v0.6.0 \
+                go mod edit -require aqueduct.invalid/aqueduct@v0.7.0 \
                     -replace aqueduct.invalid/aqueduct="$ROOT"/sdk/go
                 go vet
                 go build -o program"#;
