@@ -37,7 +37,6 @@ type node struct {
 	url       string
 	index     int
 	transport *http.Transport
-	isRecent  atomic.Bool // It is known to be of release 0.5.0 or later.
 }
 
 type request struct {
@@ -223,29 +222,10 @@ func (c *Client) read(n *node, r request, x *exchange) *Error {
 	return e
 }
 
-// checkRelease asks for a route of release 0.5.0 with a method that it lacks, which needs no right and changes nothing.
-func (c *Client) checkRelease(ctx context.Context, n *node) *Error {
-	if n.isRecent.Load() {
-		return nil
-	}
-	e := c.send(ctx, n, request{method: "GET", path: proxyPath("default", queueProxy) + "/jobs/cancel"})
-	if e.isOfOlderNode() {
-		return &Error{Code: "version_mismatch", Message: n.url + " is older than release 0.5.0", Hint: "upgrade all nodes"}
-	}
-	if !e.has(403, 405) {
-		return e
-	}
-	n.isRecent.Store(true)
-	return nil
-}
-
 // atNode makes an attempt at the current node.
 func (c *Client) atNode(ctx context.Context, attempt func(*node) *Error) *Error {
 	n := c.current.Load()
-	e := c.checkRelease(ctx, n)
-	if e == nil {
-		e = attempt(n)
-	}
+	e := attempt(n)
 	if e != nil {
 		c.leaveAfter(ctx, n, e)
 	}
@@ -277,7 +257,7 @@ func (c *Client) repeat(ctx context.Context, timeout time.Duration, attempt func
 	}
 	var last *Error
 	var isUnknown, wasPartlyTaken bool
-	unfit := map[string]bool{} // The messages name the nodes.
+	untrusted := map[string]bool{} // The messages name the nodes.
 	for attempts := 1; ctx.Err() == nil; attempts++ {
 		within := limited
 		if last.lacksRoom() {
@@ -293,12 +273,12 @@ func (c *Client) repeat(ctx context.Context, timeout time.Duration, attempt func
 		wasPartlyTaken = wasPartlyTaken || e.Code == "partly_accepted"
 		last.isUnknown = isUnknown || wasPartlyTaken && e.results == nil
 		// A certificate that was right once may be in the middle of its renewal.
-		if e.Code == "version_mismatch" || e.Code == "untrusted" && !c.answered.Load() {
-			unfit[e.Message] = true
+		if e.Code == "untrusted" && !c.answered.Load() {
+			untrusted[e.Message] = true
 		}
 		isWrongAddress := e.Code == "bad_answer" && e.Status < 500 && !c.answered.Load() &&
 			attempts >= len(c.nodes) && time.Since(began) > 3*time.Second
-		if e.isFinal || isWrongAddress || len(unfit) >= len(c.nodes) {
+		if e.isFinal || isWrongAddress || len(untrusted) >= len(c.nodes) {
 			return last
 		}
 		var pause time.Duration

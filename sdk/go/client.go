@@ -2,7 +2,7 @@
 // through failures of the nodes.
 //
 // Begin with [NewClient] and [NewQueue]. A pointer to options may always be nil.
-// The nodes must be of release 0.5.0 or later.
+// The nodes must be of release 0.6.0 or later.
 package aqueduct
 
 import (

@@ -16,22 +16,11 @@ import (
 	"time"
 )
 
-// mock serves a node that passes the check of its release.
+// mock serves a node until the test ends, and returns its URL.
 func mock(t *testing.T, handler http.HandlerFunc) string {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == "GET" && strings.HasSuffix(r.URL.Path, "/jobs/cancel") {
-			refuse(w, 405, "method_not_allowed", "use POST")
-		} else {
-			handler(w, r)
-		}
-	}))
+	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	return server.URL
-}
-
-func refuse(w http.ResponseWriter, status int, code, message string) {
-	w.WriteHeader(status)
-	fmt.Fprintf(w, `{"error":{"code":%q,"message":%q,"hint":""}}`, code, message)
 }
 
 func TestBadInputIsRefused(t *testing.T) {
@@ -57,17 +46,6 @@ func TestBadInputIsRefused(t *testing.T) {
 		says(t, job.Publish(background, "c", 1, options), text)
 	}
 	equal(t, len(job.Published()), 0)
-}
-
-func TestAnOlderNodeIsRefused(t *testing.T) {
-	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		refuse(w, 404, "not_found", "there is no route "+r.URL.Path)
-	}))
-	defer old.Close()
-	r := rigOf(t, Config{URLs: []string{old.URL}})
-	_, err := r.Publish(r.ctx, "c", 1, nil)
-	is(t, err, errors.ErrUnsupported)
-	says(t, err, "older than release 0.5.0")
 }
 
 func TestAStreamThatNeverBeganSaysWhy(t *testing.T) {

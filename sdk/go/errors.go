@@ -37,7 +37,7 @@ var (
 )
 
 // Error is a request that was refused, or could not be completed.
-// It matches [errors.ErrUnsupported] if the nodes are too old, or the proxy is exclusive.
+// It matches [errors.ErrUnsupported] if the proxy is exclusive, or a node answers "version_mismatch".
 type Error struct {
 	// Code is a stable name of the cause, such as "unknown_channel".
 	Code string
@@ -105,12 +105,6 @@ func (e *Error) has(statuses ...int) bool {
 // lacksRoom says whether a node has had no room for the request, or for a part of its events.
 func (e *Error) lacksRoom() bool {
 	return e.has(429) || e != nil && e.Code == "partly_accepted"
-}
-
-// isOfOlderNode says whether a request was refused because the node or its leader lacks a route or a field.
-func (e *Error) isOfOlderNode() bool {
-	return e != nil && (e.Code == "version_mismatch" ||
-		e.has(404) && strings.HasPrefix(e.Message, "there is no route") || strings.Contains(e.Message, "unknown field `"))
 }
 
 // orNil keeps a nil pointer from becoming an error that is not nil.

@@ -24,15 +24,7 @@ func (c *Client) keyPage(ctx context.Context, channel, key, from string) (*keyPa
 	}
 	path := fmt.Sprintf("%s/keys/%s?max=%d&from=%s", channelPath(channel), url.PathEscape(key), eventsMax, from)
 	page := &keyPage{}
-	return page, needingKeys(c.call(ctx, request{method: "GET", path: path, into: page})).orNil()
-}
-
-// needingKeys says what to do about a node that lacks the route or the field.
-func needingKeys(e *Error) *Error {
-	if e.isOfOlderNode() {
-		return &Error{Code: "version_mismatch", Message: "keys need release 0.6.0", Hint: "upgrade all nodes", Status: e.Status}
-	}
-	return e
+	return page, c.call(ctx, request{method: "GET", path: path, into: page}).orNil()
 }
 
 // KeyVersion returns the sequence of a key's last event, or 0. The channel needs index_keys.
@@ -78,7 +70,7 @@ func (c *Client) PublishExpecting(ctx context.Context, channel string, version u
 	}
 	body := fmt.Appendf(nil, `{"id":%q,"publish":[{"channel":%s,"event":%s,"expect":%d}]}`, newID(), jsonOf(channel), event, version)
 	answer := &published{count: 1}
-	if e := needingKeys(c.call(ctx, request{method: "POST", path: "/v1/transactions", body: body, into: answer})); e != nil {
+	if e := c.call(ctx, request{method: "POST", path: "/v1/transactions", body: body, into: answer}); e != nil {
 		// An earlier attempt that had taken effect would have been recognized.
 		e.isUnknown = e.isUnknown && !e.Is(ErrVersionConflict)
 		e.IDs = []string{id}

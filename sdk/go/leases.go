@@ -5,7 +5,6 @@ package aqueduct
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 )
 
@@ -45,11 +44,6 @@ func (w *worker) settle(t *task, v verdict) bool {
 	}
 	t.isEnding.Store(true)
 	e := w.sendVerdict(t, v)
-	// A node before release 0.6.0 does not take it.
-	if e != nil && strings.Contains(e.Message, "unknown field `stack_trace`") {
-		v.StackTrace = ""
-		e = w.sendVerdict(t, v)
-	}
 	if e != nil {
 		w.client.log.Error("a job could not be settled, and may run again", w.fields(t, "error", e)...)
 	}

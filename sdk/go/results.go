@@ -161,10 +161,10 @@ func (r *resultWriter) storeFailure(job Accepted) {
 		defer func() { <-r.explains }()
 		ctx, cancel := context.WithTimeout(r.ctx, r.client.timeout)
 		defer cancel()
-		f, e := r.client.explain(ctx, &job)
+		f, e := r.client.explain(ctx, job)
 		for e == nil && (f.Cause == "settling" || f.Cause == "changed") {
 			sleep(ctx, 50*time.Millisecond)
-			f, e = r.client.explain(ctx, &job)
+			f, e = r.client.explain(ctx, job)
 		}
 		if reason, hasFailed := f.failure(); hasFailed {
 			event, _ := r.encode(ctx, failureType, job, object{"reason": reason})
@@ -190,25 +190,18 @@ func (f fate) failure() (reason string, hasFailed bool) {
 
 type explained struct {
 	warned
-	Seq     uint64
 	Proxies []fate
 }
 
 func (e *explained) isOfNode() bool { return e.Proxies != nil }
 
-// explain also notes the job's sequence, which spares the next search.
-func (c *Client) explain(ctx context.Context, job *Accepted) (fate, *Error) {
-	query := url.Values{"proxy": {queueProxy}}
-	if job.Seq == 0 {
-		query.Set("id", job.ID)
-	} else {
-		query.Set("seq", strconv.FormatUint(job.Seq, 10))
-	}
+// explain asks what has become of a job that a worker has had.
+func (c *Client) explain(ctx context.Context, job Accepted) (fate, *Error) {
+	query := url.Values{"proxy": {queueProxy}, "seq": {strconv.FormatUint(job.Seq, 10)}}
 	answer := &explained{}
 	e := c.call(ctx, request{method: "GET", path: channelPath(job.Channel) + "/explain?" + query.Encode(), into: answer})
 	if e != nil || len(answer.Proxies) == 0 {
 		return fate{}, e
 	}
-	job.Seq = answer.Seq
 	return answer.Proxies[0], nil
 }

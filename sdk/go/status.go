@@ -118,11 +118,10 @@ func (q *Queue[T]) status(ctx context.Context, job Accepted, results string, wai
 
 // leavesOnlyResults says whether a status is refused for a cause that does not affect the channel of results.
 func (e *Error) leavesOnlyResults() bool {
-	return e.isOfOlderNode() || e.has(403) || e.has(404) && e.Code == "unknown_proxy"
+	return e.has(403) || e.has(404) && e.Code == "unknown_proxy"
 }
 
 // Status says what has become of a job. An id that the cluster does not know has [PhaseUnknown].
-// All nodes must be of release 0.6.0 or later.
 func (q *Queue[T]) Status(ctx context.Context, job Accepted) (JobStatus, error) {
 	job, err := q.toRead(ctx, job, false)
 	if err != nil {
@@ -130,12 +129,6 @@ func (q *Queue[T]) Status(ctx context.Context, job Accepted) (JobStatus, error) 
 	}
 	answer, err := guarded(ctx, q, func() (*reported, error) {
 		answer, e := q.status(ctx, job, "", 0)
-		if e.isOfOlderNode() {
-			e = &Error{
-				Code: "version_mismatch", Hint: "upgrade all nodes, and remove their protocol_version_max",
-				Message: "for the status of a job, all nodes must be of release 0.6.0 or later",
-			}
-		}
 		return answer, e.orNil()
 	})
 	if err != nil {
@@ -233,14 +226,6 @@ func (q *Queue[T]) Cancel(ctx context.Context, job Accepted) (JobState, error) {
 	}
 	return guarded(ctx, q, func() (JobState, error) {
 		was, e := q.cancel(ctx, job.selector())
-		if e.isOfOlderNode() && job.Seq != 0 {
-			// After a restore, the sequence may be another job's. But a duplicate's id may be no job's.
-			body := object{"id": job.ID}
-			if job.Duplicate {
-				body = object{"seqs": []uint64{job.Seq}}
-			}
-			was, e = q.cancel(ctx, body)
-		}
 		return was, e.orNil()
 	})
 }

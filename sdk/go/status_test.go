@@ -42,81 +42,51 @@ func behind(t *testing.T, answers func(w http.ResponseWriter, path string, body 
 	})}})
 }
 
-// withEachRelease runs a test with the cluster, and with the refusals of a node and of a leader of release 0.5.0.
-func withEachRelease(t *testing.T, test func(t *testing.T, r rig, isOlder bool)) {
+func TestAJobHasAResultProgressAndAStatus(t *testing.T) {
 	t.Parallel()
-	t.Run("current", func(t *testing.T) { test(t, connect(t), false) })
-	for _, older := range []string{"node", "leader"} {
-		t.Run("older "+older, func(t *testing.T) {
-			test(t, behind(t, func(w http.ResponseWriter, path string, body []byte) bool {
-				isStatus := strings.HasSuffix(path, "/jobs/status")
-				switch {
-				case !isStatus && !(strings.HasSuffix(path, "/jobs/cancel") && bytes.Contains(body, []byte(`"seq"`))):
-					return false
-				case older == "leader":
-					refuse(w, 400, "version_mismatch", "the leader is too old")
-				case isStatus:
-					refuse(w, 404, "not_found", "there is no route "+path)
-				default:
-					refuse(w, 400, "bad_request", "unknown field `seq`")
-				}
-				return true
-			}), true)
-		})
-	}
-}
-
-func TestResultsProgressAndCancellationsNeedNoStatus(t *testing.T) {
-	withEachRelease(t, func(t *testing.T, r rig, isOlder bool) {
-		q := queueOf[address](r, nil)
-		jobs := must(q.EnqueueBatch(r.ctx, []Message[address]{{Data: "ada"}, {Data: "bob"}}))
-		equal(t, must(q.Cancel(r.ctx, jobs[1])), JobWaiting)
-		check(q.Work(r.ctx, echo, untilEmpty))
-		equal(t, resultOf(r, q, jobs[0]), address("ada"))
-		var progress address
-		equal(t, must(q.Progress(r.ctx, jobs[0], &progress)), true)
-		equal(t, progress, address("at ada"))
-		equal(t, errors.As(q.Result(r.ctx, jobs[1], nil), new(*JobFailedError)), true)
-		status, err := q.Status(r.ctx, jobs[0])
-		if isOlder {
-			is(t, err, errors.ErrUnsupported)
-			says(t, err, "release 0.6.0")
-			return
-		}
-		check(err)
-		equal(t, []any{status.ID, status.Phase, status.Seq}, []any{jobs[0].ID, PhaseSucceeded, jobs[0].Seq})
-		equal(t, []any{status.Progress, status.Result}, []any{"at ada", "ada"})
-	})
+	r := connect(t)
+	q := queueOf[address](r, nil)
+	jobs := must(q.EnqueueBatch(r.ctx, []Message[address]{{Data: "ada"}, {Data: "bob"}}))
+	equal(t, must(q.Cancel(r.ctx, jobs[1])), JobWaiting)
+	check(q.Work(r.ctx, echo, untilEmpty))
+	equal(t, resultOf(r, q, jobs[0]), address("ada"))
+	var progress address
+	equal(t, must(q.Progress(r.ctx, jobs[0], &progress)), true)
+	equal(t, progress, address("at ada"))
+	equal(t, errors.As(q.Result(r.ctx, jobs[1], nil), new(*JobFailedError)), true)
+	status := must(q.Status(r.ctx, jobs[0]))
+	equal(t, []any{status.ID, status.Phase, status.Seq}, []any{jobs[0].ID, PhaseSucceeded, jobs[0].Seq})
+	equal(t, []any{status.Progress, status.Result}, []any{"at ada", "ada"})
 }
 
 // A restore gives sequences out again, and so does a channel that is made again.
 func TestAJobOfALostHistoryCancelsNoOther(t *testing.T) {
-	withEachRelease(t, func(t *testing.T, r rig, _ bool) {
-		q := queueOf[address](r, nil)
-		lost := must(q.Enqueue(r.ctx, "ada", nil))
-		r.remove(channelPath(r.name))
-		equal(t, must(q.Enqueue(r.ctx, "bob", nil)).Seq, lost.Seq)
-		equal(t, must(q.Cancel(r.ctx, lost)), JobEnded)
-		equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 1})
-	})
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[address](r, nil)
+	lost := must(q.Enqueue(r.ctx, "ada", nil))
+	r.remove(channelPath(r.name))
+	equal(t, must(q.Enqueue(r.ctx, "bob", nil)).Seq, lost.Seq)
+	equal(t, must(q.Cancel(r.ctx, lost)), JobEnded)
+	equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 1})
 }
 
 func TestADuplicateBySubjectStandsForTheEarlierJob(t *testing.T) {
-	withEachRelease(t, func(t *testing.T, r rig, _ bool) {
-		options := &QueueOptions{KeepResults: time.Hour, ChannelQoS: QoS{"on_same_subject": "keep_first"}}
-		q := must(NewQueue[address](r.ctx, r.Client, r.name, options))
-		a := &PublishOptions{Subject: "a"}
-		b := &PublishOptions{Subject: "b"}
-		jobs := must(q.EnqueueBatch(r.ctx, []Message[address]{{Data: "ada", Options: a}, {Data: "bob", Options: b}, {Options: b}}))
-		equal(t, jobs[0], Accepted{Channel: r.name, ID: jobs[0].ID, Seq: 1})
-		duplicate := must(q.Enqueue(r.ctx, "eve", a))
-		equal(t, must(q.Cancel(r.ctx, jobs[2])), JobWaiting)
-		check(q.Work(r.ctx, echo, untilEmpty))
-		equal(t, resultOf(r, q, duplicate), address("ada"))
-		var stored Accepted
-		check(json.Unmarshal(jsonOf(duplicate), &stored))
-		equal(t, resultOf(r, q, stored), address("ada"))
-	})
+	t.Parallel()
+	r := connect(t)
+	options := &QueueOptions{KeepResults: time.Hour, ChannelQoS: QoS{"on_same_subject": "keep_first"}}
+	q := must(NewQueue[address](r.ctx, r.Client, r.name, options))
+	a := &PublishOptions{Subject: "a"}
+	b := &PublishOptions{Subject: "b"}
+	jobs := must(q.EnqueueBatch(r.ctx, []Message[address]{{Data: "ada", Options: a}, {Data: "bob", Options: b}, {Options: b}}))
+	equal(t, jobs[0], Accepted{Channel: r.name, ID: jobs[0].ID, Seq: 1})
+	duplicate := must(q.Enqueue(r.ctx, "eve", a))
+	equal(t, must(q.Cancel(r.ctx, jobs[2])), JobWaiting)
+	check(q.Work(r.ctx, echo, untilEmpty))
+	equal(t, resultOf(r, q, duplicate), address("ada"))
+	var stored Accepted
+	check(json.Unmarshal(jsonOf(duplicate), &stored))
+	equal(t, resultOf(r, q, stored), address("ada"))
 }
 
 func TestAWaitThatEndsNamesThePhase(t *testing.T) {

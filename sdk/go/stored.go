@@ -1,7 +1,7 @@
 package aqueduct
 
-// Results and progress, read from their channel. That serves where a job's status is not to be had:
-// at nodes before release 0.6.0, and for a user who has a right only on the results.
+// Results and progress, read from their channel. That serves a user who may not ask for a job's status,
+// because its only right is on the results.
 
 import (
 	"context"
@@ -57,48 +57,25 @@ func (q *Queue[T]) storedProgress(ctx context.Context, job Accepted) (*Event, er
 	return event, nil
 }
 
-// storedResult waits for a result. It also asks the job's channel, because no worker stores the failure of a job
-// that is cancelled or has expired.
+// storedResult waits for a result, or for a failure that a worker has stored.
 func (q *Queue[T]) storedResult(ctx context.Context, job Accepted) (*Event, error) {
 	job, e := q.storedAs(ctx, job)
 	if e != nil {
 		return nil, e
 	}
 	var after uint64
-	var end error // It counts if the job still has no result, which a worker may have stored meanwhile.
-	asked := job
-	mayAsk := true
-	for wait := 100 * time.Millisecond; ; {
-		event, err := q.client.last(ctx, q.results, job.ID, after, wait)
+	for {
+		event, err := q.client.last(ctx, q.results, job.ID, after, time.Second)
 		if err != nil {
 			return nil, err
 		}
-		if event != nil && countsAsResult(event.Type, event.attribute("aqueductjob"), job) {
+		if event == nil {
+			continue
+		}
+		if countsAsResult(event.Type, event.attribute("aqueductjob"), job) {
 			return event, failureIn(event, job)
 		}
-		if event != nil {
-			after = event.Seq
-			continue
-		}
-		if end != nil {
-			return nil, end
-		}
-		if wait = time.Second; !mayAsk {
-			continue
-		}
-		f, e := q.client.explain(ctx, &asked)
-		if e != nil && !e.has(400, 403, 404, 410) {
-			return nil, e
-		}
-		mayAsk = !e.has(403)
-		if reason, hasFailed := f.failure(); hasFailed {
-			end = &JobFailedError{ID: job.ID, Reason: reason}
-		} else if or(f.ReplayState, f.State) == "acked" || f.Cause == "acked_or_filtered" {
-			end = noResult(job.ID)
-		}
-		if end != nil {
-			wait = 0
-		}
+		after = event.Seq
 	}
 }
 

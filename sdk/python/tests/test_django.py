@@ -28,7 +28,7 @@ from django.db import connections, transaction
 from django.test import TestCase, override_settings
 from django.utils import timezone
 
-from aqueduct_client import AqueductError, Delivery, GiveUp, JobFailed, NewEvent, Snooze, _status
+from aqueduct_client import AqueductError, Delivery, GiveUp, JobFailed, Snooze
 from aqueduct_client._session import Session
 from aqueduct_client.django import _backend, _declared, _interface
 from aqueduct_client.django._interface import InvalidTask, exceptions, signals, tasks
@@ -177,17 +177,6 @@ def unsent() -> Iterator[list[tuple[Any, Exception]]]:
 
 
 @pytest.fixture
-def older(nodes: None, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The nodes have no route for the status of a job, like those before 0.6.0."""
-    monkeypatch.setattr(_status, "proxy_route", lambda *_: "/v1/no-such-route")
-
-
-@pytest.fixture(params=["nodes", "older"])
-def any_release(request: pytest.FixtureRequest) -> None:
-    request.getfixturevalue(request.param)
-
-
-@pytest.fixture
 def on_commit(nodes: None) -> Iterator[None]:
     with options(ENQUEUE_ON_COMMIT=True), in_memory():
         yield
@@ -270,11 +259,19 @@ def test_a_task_can_give_up(both: None) -> None:
     assert (result.status, [e.exception_class for e in result.errors]) == ("FAILED", [GiveUp])
 
 
-def test_older_nodes_give_values_and_errors_too(older: None) -> None:
-    results = [act.enqueue("give up"), echo.enqueue(1)]
-    assert backend.get_result(results[1].id, wait=0.01).status == "READY"
-    assert finished(results[0]).errors[-1].exception_class is GiveUp
-    assert finished(results[1]).return_value == 1
+def test_a_right_on_the_results_is_enough_for_values_and_errors(
+    nodes: None, cluster: Cluster
+) -> None:
+    def as_reader(result: Any, wait: float) -> Any:
+        with options(CLIENT=reader):
+            return backend.get_result(result.id, wait=wait)
+
+    failing, succeeding = act.enqueue("give up"), echo.enqueue(1)
+    with cluster.user(consume=[channel_of("_results")]) as reader:
+        assert as_reader(succeeding, 0.01).status == "READY"
+        work()
+        assert as_reader(failing, SOON).errors[-1].exception_class is GiveUp
+        assert as_reader(succeeding, SOON).return_value == 1
 
 
 def test_the_status_is_the_clusters_answer(nodes: None, cluster: Cluster, paths: list[str]) -> None:
@@ -504,7 +501,7 @@ def test_an_enqueue_in_a_transaction_warns_once_without_the_option(
 
 @pytest.mark.parametrize("history", [0, pytest.param(100, marks=pytest.mark.slow)])
 def test_a_purged_task_fails_and_none_is_searched_by_id(
-    any_release: None, cluster: Cluster, paths: list[str], history: int
+    nodes: None, cluster: Cluster, paths: list[str], history: int
 ) -> None:
     backend.client.ensure_channel(channel_of(), qos={"history_events": history})
     results = [echo.enqueue() for _ in range(3)]
@@ -524,21 +521,13 @@ def test_an_expired_task_fails(nodes: None) -> None:
         assert backend.get_result(echo.enqueue().id, wait=SOON).status == "FAILED"
 
 
-def test_a_task_is_found_among_many_of_the_same_instant(older: None) -> None:
-    first = echo.enqueue()
-    record = backend.client.last(channel_of("_results"), f"{first.id}.record").data
-    events = [(channel_of(), NewEvent({}, id=str(number))) for number in range(30)]
-    stored = NewEvent(record | {"id": "29"}, subject="29.record")
-    backend.client.transact([*events, (channel_of("_results"), stored)])
-    assert backend.get_result("29").status == "READY"
-
-
 def test_the_record_of_a_worker_of_release_0_4_0_is_read(
-    any_release: None, cluster: Cluster, paths: list[str]
+    nodes: None, cluster: Cluster, paths: list[str]
 ) -> None:
     id = echo.enqueue().id
     record = backend.client.last(channel_of("_results"), f"{id}.record").data
     record |= {"status": "RUNNING", "started_at": 1.0, "last_attempted_at": 1.0, "attempts": 1}
+    record["snoozes"] = 0
     del record["seq"], record["returned"], record["reserved"]
     token = pull(cluster)["token"]
     backend.client.publish(channel_of("_results"), record, subject=f"{id}.record")

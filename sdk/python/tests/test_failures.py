@@ -90,16 +90,3 @@ def test_a_suspect_runs_alone(cluster: Cluster, client: Client, channel: str) ->
     assert len(steps) == 6
     assert steps[steps.index("suspect") + 1] == "suspect"
     assert steps.index("suspect") % 2 == 0
-
-
-def test_an_older_node_gets_no_newer_fields(cluster: Cluster, client: Client, channel: str) -> None:
-    client.publish(channel, 1)
-    got: list[Delivery] = []
-    error = {"code": "bad_request", "message": "unknown field `id`", "hint": "", "retryable": False}
-    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as behind:
-        gateway.own_page = json.dumps({"error": error}).encode()
-        gateway.own_status = lambda body: 400 if b'"id"' in body else None
-        behind.work(channel, "p", got.append, until_empty=True)
-    assert [of.delivery for of in got] == [1]
-    has_id = [b'"id"' in body for path, body in gateway.requests if path.endswith("/pull")]
-    assert has_id[:3] == [True, False, False]

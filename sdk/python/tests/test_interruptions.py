@@ -3,7 +3,6 @@
 import asyncio
 import copy
 import dataclasses
-import json
 import pickle
 import threading
 import time
@@ -211,13 +210,6 @@ def test_a_cancelled_handler_that_hangs_delays_a_stop_only_briefly(
 
 
 def test_the_signal_and_the_progress_are_no_fields_of_a_delivery() -> None:
-    @dataclasses.dataclass(frozen=True)
-    class Derived(Delivery):
-        progress: float
-        cancelled: bool
-        interruption: str
-        owner: str
-
     job = Delivery(data=1)
     before = dataclasses.asdict(job)
     job.progress(0.5)
@@ -226,13 +218,10 @@ def test_the_signal_and_the_progress_are_no_fields_of_a_delivery() -> None:
     assert job.cancelled.is_set() and dataclasses.replace(job, data=2).cancelled.is_set()
     assert dataclasses.asdict(job) == before
     assert copy.copy(job) == copy.deepcopy(job) == pickle.loads(pickle.dumps(job)) == job
-    derived = Derived(**before, progress=0.5, cancelled=True, interruption="own", owner="ada")
-    assert (derived.progress, derived.cancelled, derived.interruption) == (0.5, True, "own")
 
 
-@pytest.mark.parametrize("node", ["current", pytest.param("older", marks=pytest.mark.slow)])
 def test_a_suspect_is_given_back_without_a_failed_attempt(
-    cluster: Cluster, client: Client, channel: str, node: str, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, client: Client, channel: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_rules, "PATIENCE", 0)
     monkeypatch.setattr(_rules, "GIVE_BACK", 0.2)
@@ -251,17 +240,17 @@ def test_a_suspect_is_given_back_without_a_failed_attempt(
         started.append(job.data)
         finish.wait(SOON)
 
-    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as own:
-        page = {"error": {"code": "bad_request", "message": "unknown field `snooze`", "hint": ""}}
-        gateway.own_page = json.dumps(page).encode()
-        gateway.own_status = lambda body: 400 if node == "older" and b"snooze" in body else None
-        with working(own, channel, "q", handle, concurrency=2):
-            try:
-                cluster.until(lambda: started)
-                expiry = {"touch": [pulled["deliveries"][0]["token"]], "lease_ms": 1}
-                cluster.api("POST", f"{path}/settle", json=expiry)
-                cluster.until(lambda: sent(b"snooze") >= 2)
-                assert (started, bool(sent(b"release"))) == (["other"], node == "older")
-            finally:
-                finish.set()
-            cluster.until(lambda: cluster.api("GET", path)["acked"] == 2)
+    with (
+        Gateway(cluster) as gateway,
+        Client(gateway.url, gateway.token) as own,
+        working(own, channel, "q", handle, concurrency=2),
+    ):
+        try:
+            cluster.until(lambda: started)
+            expiry = {"touch": [pulled["deliveries"][0]["token"]], "lease_ms": 1}
+            cluster.api("POST", f"{path}/settle", json=expiry)
+            cluster.until(lambda: sent(b"snooze") >= 2)
+            assert (started, sent(b"release")) == (["other"], 0)
+        finally:
+            finish.set()
+        cluster.until(lambda: cluster.api("GET", path)["acked"] == 2)

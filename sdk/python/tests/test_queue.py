@@ -2,7 +2,6 @@
 
 import asyncio
 import itertools
-import json
 import math
 import pickle
 import threading
@@ -241,20 +240,6 @@ def test_an_id_is_found_beyond_the_first_page(client: Client, name: str) -> None
     for _ in range(9):
         last = queue.enqueue_batch(map(NewEvent, range(1000)))[-1]
     assert queue.cancel(last.id) == "waiting"
-
-
-def test_an_older_node_is_named_as_the_cause_of_a_refused_cancellation(
-    cluster: Cluster, name: str
-) -> None:
-    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as client:
-        page = {"error": {"code": "not_found", "message": "there is no route", "hint": ""}}
-        gateway.own_page = json.dumps(page).encode()
-        gateway.own_status = lambda body: (
-            404 if gateway.requests[-1][0].endswith("/cancel") else None
-        )
-        queue = client.queue(name)
-        with pytest.raises(AqueductError, match="no cancellation of jobs.*0.5.0"):
-            queue.cancel(queue.enqueue(1))
 
 
 def test_a_job_of_an_unknown_type_is_snoozed_before_it_fails() -> None:

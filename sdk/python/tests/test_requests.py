@@ -80,17 +80,14 @@ def test_a_pull_that_fails_after_its_ack_is_repeated_under_its_id(
         cluster.until(lambda: ids(True) & ids(False))
 
 
-def test_an_older_node_is_sent_one_pull_with_an_ack(
-    gateway: Gateway, behind: Client, channel: str, monkeypatch: pytest.MonkeyPatch
+def test_the_acks_of_a_refused_pull_go_by_themselves(
+    gateway: Gateway, behind: Client, channel: str
 ) -> None:
-    monkeypatch.setattr(_source, "OLDER_FOR", 3600)
-    gateway.own_page = json.dumps(
-        {"error": error("bad_request", "unknown field `settle`")}
-    ).encode()
+    gateway.own_page = json.dumps({"error": error("bad_request", "refused")}).encode()
     gateway.own_status = lambda body: 400 if b'"settle"' in body else None
     behind.publish_batch(channel, map(NewEvent, range(4)))
     behind.work(channel, "q", id, until_empty=True)
-    assert sum("settle" in pull for pull in sent(gateway, "/pull")) == 1
+    assert any("settle" in pull for pull in sent(gateway, "/pull"))
     assert sum(len(settle["ack"]) for settle in sent(gateway, "/settle")) == 4
 
 

@@ -11,45 +11,29 @@ from gateway import Gateway
 from aqueduct_client import Client, Delivery, Retry, Snooze, _rules, _suspects
 
 
-def settlements(cluster: Cluster, channel: str, error: Exception, refusal: str) -> list[bytes]:
-    """What a worker sends after `error` to a node that refuses the first request with a delay."""
-
+@pytest.mark.parametrize(
+    ("error", "action", "delay"),
+    [
+        (Retry(1e9), "nack", {"delay_ms": 604_800_000}),
+        (KeyError(), "nack", {"back_off": True}),
+        (Snooze(900), "snooze", {"delay_ms": 900_000}),
+    ],
+    ids=["a retry within a week", "the leader's backoff", "a snooze"],
+)
+def test_the_error_of_a_handler_decides_the_delay(
+    cluster: Cluster, channel: str, error: Exception, action: str, delay: dict[str, int]
+) -> None:
     def handle(_: Delivery) -> None:
         raise error
 
-    def sent() -> list[bytes]:
-        return [body for _, body in gateway.requests if b"delay_ms" in body]
-
     with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as client:
-        page = {"error": {"code": "bad_request", "message": refusal, "hint": ""}}
-        gateway.own_page = json.dumps(page).encode()
-        gateway.own_status = lambda body: 400 if body in sent()[:1] else None
-        client.ensure_proxy(channel, "q")
+        client.ensure_proxy(channel, "q", qos={"redelivery_delay": "1h"})
         client.publish(channel, 1)
         with working(client, channel, "q", handle):
             cluster.until(lambda: client.backlog(channel, "q").delayed)
-        return list(dict.fromkeys(sent()))
-
-
-def test_a_delay_reaches_a_week_and_at_an_older_node_an_hour(
-    cluster: Cluster, channel: str
-) -> None:
-    sent = settlements(cluster, channel, Retry(1e9), "delay_ms is out of range")
-    assert [json.loads(body)["delay_ms"] for body in sent] == [604_800_000, 3_600_000]
-
-
-def test_the_leader_chooses_the_backoff_unless_it_is_older(
-    cluster: Cluster, client: Client, channel: str
-) -> None:
-    client.ensure_proxy(channel, "q", qos={"redelivery_delay": "1h"})
-    first, second = settlements(cluster, channel, KeyError(), "unknown field `back_off`")
-    assert json.loads(first) == json.loads(second) | {"back_off": True}
-
-
-def test_an_older_node_gets_a_nack_for_a_snooze(cluster: Cluster, channel: str) -> None:
-    first, second = settlements(cluster, channel, Snooze(900), "unknown field `snooze`")
-    assert json.loads(first)["snooze"] == json.loads(second)["nack"]
-    assert json.loads(second)["delay_ms"] == 900_000
+    bodies = [json.loads(body) for path, body in gateway.requests if path.endswith("/settle")]
+    sent = next(body for body in bodies if action in body)
+    assert {name: sent[name] for name in ("delay_ms", "back_off") if name in sent} == delay
 
 
 @pytest.mark.parametrize("hung", ["other", "suspect"])

@@ -1,13 +1,11 @@
-"""The status of a job: in memory and on a cluster, with few rights, and with older nodes."""
+"""The status of a job: in memory and on a cluster, and with few rights."""
 
-import json
 import threading
 import uuid
 from dataclasses import replace
 
 import pytest
-from conftest import SOON, Cluster
-from gateway import Gateway
+from conftest import Cluster
 
 from aqueduct_client import (
     AqueductError,
@@ -111,35 +109,3 @@ def test_values_need_a_right_on_the_results(cluster: Cluster, client: Client, na
     with cluster.user(manage=[name], consume=[f"{name}.results"]) as user:
         own = user.queue(name, keep_results="1d")
         assert (own.progress(job), own.result(job)) == (2, 3)
-
-
-@pytest.mark.parametrize("older", ["node", "leader"])
-def test_only_the_status_needs_newer_nodes(cluster: Cluster, name: str, older: str) -> None:
-    def refuse(body: bytes) -> int | None:
-        path = gateway.requests[-1][0]
-        if "/jobs/status" in path:
-            status, code, message = 404, "not_found", "there is no route"
-        elif path.endswith("/cancel") and "seq" in json.loads(body):
-            status, code, message = 400, "bad_request", "unknown field `seq`"
-        else:
-            return None
-        if older == "leader":
-            status, code, message = 409, "version_mismatch", "the leader is older"
-        error = {"code": code, "message": message, "hint": ""}
-        gateway.own_page = json.dumps({"error": error}).encode()
-        return status
-
-    lost = MemoryClient().queue(name).enqueue(0)
-    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as client:
-        gateway.own_status = refuse
-        unique = {"on_same_subject": "keep_first"}
-        queue = client.queue(name, keep_results="1d", channel_qos=unique)
-        _, done, _, repeat, unwanted = [queue.enqueue(of, subject=of) for of in "aabbc"]
-        was = [queue.cancel(job) for job in (lost, repeat, unwanted)]
-        assert was == ["ended", "waiting", "waiting"]
-        queue.work(lambda job: job.progress(1) or job.data, until_empty=True)
-        assert (queue.result(done, wait=SOON), queue.progress(done)) == ("a", 1)
-        with pytest.raises(JobFailed):
-            queue.result(unwanted)
-        with pytest.raises(AqueductError, match="version_mismatch.*0.6.0"):
-            queue.status(done)

@@ -6,7 +6,7 @@ import pickle
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from datetime import datetime, timedelta, timezone
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import islice
@@ -15,7 +15,7 @@ from urllib.parse import parse_qs
 import pytest
 from conftest import Cluster
 
-from aqueduct_client import AqueductError, AsyncClient, Client, Delivery, Event, Gap, NewEvent
+from aqueduct_client import AsyncClient, Client, Delivery, Event, Gap, NewEvent
 
 
 @contextmanager
@@ -127,7 +127,7 @@ def test_a_start_by_time_before_the_history_gives_a_gap(cluster: Cluster, client
     ("start", "until", "first"),
     [("-2h", None, Gap()), ("time:-2h", "now", Gap()), ("time:-2h", None, Gap(8, 9))],
 )
-def test_only_a_stream_that_release_0_4_lacked_gets_a_gap_without_sequences(
+def test_a_start_with_the_prefix_time_gets_a_gap_without_sequences_only_with_until(
     start: str, until: str | None, first: Gap
 ) -> None:
     body = 'event: start_gap\ndata: {}\n\nevent: gap\ndata: {"first":8,"last":9}\n\n'
@@ -167,11 +167,6 @@ def test_an_ambiguous_time_is_refused(
             client.ensure_proxy("c", "p", start=value)
 
 
-def test_a_node_that_ignores_the_end_of_a_stream_is_an_error() -> None:
-    with node_with("\r\n") as (client, _), pytest.raises(AqueductError, match="`until`.*upgrade"):
-        next(client.stream("c", until="now"))
-
-
 def test_received_events_have_their_time(client: Client, channel: str) -> None:
     client.ensure_channel(channel, qos={"keep_last": True}, update=True)
     client.publish(channel, 1, subject="s")
@@ -182,13 +177,4 @@ def test_received_events_have_their_time(client: Client, channel: str) -> None:
     others += [copy.copy(streamed), pickle.loads(pickle.dumps(others[-1]))]
     assert [event.accepted_at for event in others] == [streamed.accepted_at] * 5
     assert Event(**vars(streamed)) == Event(**asdict(streamed)) == streamed
-
-
-def test_a_subclass_may_have_its_own_field_for_the_time() -> None:
-    @dataclass(frozen=True)
-    class Timed(Event):
-        accepted_at: str
-        note: str
-
-    assert Timed(1, "i", "s", "t", None, None, 1, {}, "noon", "").accepted_at == "noon"
     assert Delivery(data=1).accepted_at is None

@@ -29,8 +29,8 @@ def test_a_subject_is_read_replaced_and_cancelled(client: Client, channel: str) 
     began = time.monotonic()
     assert client.last(channel, subject, wait=0.2, after=2) is None
     assert time.monotonic() - began >= 0.2
-    assert client.cancel(channel, subject) == (2, 2, False)
-    assert client.cancel(channel, subject) == (None, None, False)
+    assert client.cancel(channel, subject) == (2, 2, False, ())
+    assert client.cancel(channel, subject) == (None, None, False, ())
     assert client.last(channel, subject) is None
     assert not any(client.backlog(channel, "p"))
 

@@ -245,33 +245,18 @@ def test_two_users_with_one_transaction_id_both_publish(
     assert stored(cluster, channel) == [1, 1]
 
 
-def test_an_older_node_fails_the_job_and_the_new_calls(
+def test_a_refused_transaction_fails_the_job(
     cluster: Cluster, client: Client, channel: str, out: str
 ) -> None:
     client.ensure_proxy(channel, "p", qos={"max_deliveries": 1}, update=True)
     client.publish(channel, 0)
-    error = {"code": "not_found", "message": "there is no route /v1/…", "hint": ""}
+    error = {"code": "bad_request", "message": "it is refused", "hint": ""}
     with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as own:
         gateway.own_page = json.dumps({"error": error}).encode()
-        gateway.own_status = lambda body: 404 if b'"publish"' in body else None
+        gateway.own_status = lambda body: 400 if b'"publish"' in body else None
         own.work(channel, "p", lambda delivery: delivery.publish(out, 0), until_empty=True)
-        gateway.own_status = lambda _: 404
-        with pytest.raises(AqueductError, match="has no subjects"):
-            own.last(channel, "s")
     assert stored(cluster, out) == []
-    assert "has no transactions" in str(cluster.api("GET", f"{channel}.dead/events"))
-
-
-def test_a_dataclass_derived_from_delivery_keeps_its_post_init() -> None:
-    seen = []
-
-    @dataclasses.dataclass(frozen=True)
-    class Order(Delivery):
-        def __post_init__(self) -> None:
-            seen.append(self.data)
-
-    dataclasses.replace(Order(**dataclasses.asdict(Delivery(data=1))), data=2)
-    assert seen == [1, 2]
+    assert "it is refused" in str(cluster.api("GET", f"{channel}.dead/events"))
 
 
 def test_a_dataclass_derived_from_delivery_adds_a_field_without_a_default() -> None:

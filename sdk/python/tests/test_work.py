@@ -119,7 +119,7 @@ def test_failures_back_off_and_can_be_given_up(cluster: Cluster, channel: str) -
 def test_the_delays_of_the_proxy_replace_the_backoff(
     cluster: Cluster, client: Client, channel: str
 ) -> None:
-    # With the worker's own backoff, these attempts would take four minutes.
+    # With the default backoff, these attempts would take four minutes.
     client.ensure_proxy(channel, "quick", qos={"redelivery_delay": "10ms", "max_deliveries": 10})
     client.publish(channel, 1)
     stop = threading.Event()

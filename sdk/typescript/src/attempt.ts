@@ -39,7 +39,6 @@ interface Handled {
   value?: unknown;
 }
 
-const BACKOFF_MS_MAX = 60_000;
 /** The limit of the API. */
 const DELAY_MS_MAX = 7 * 86_400_000;
 
@@ -229,9 +228,8 @@ export class Attempt {
   }
 
   #backOff(reason: string, stack_trace?: string): Verdict {
-    // The leader chooses the delay. An older one takes ours, or without one the proxy's `redelivery_delay`.
-    const delay_ms = this.task.source.hasDelays ? 0 : Math.min(1_000 * 2 ** (this.#fields.attempt - 1), BACKOFF_MS_MAX);
-    return { action: "nack", delay_ms, reason, back_off: true, stack_trace };
+    // The leader chooses the delay.
+    return { action: "nack", reason, back_off: true, stack_trace };
   }
 
   #log(message: string, cause?: unknown): void {

@@ -5,7 +5,7 @@ import { checkType, given } from "./arguments.js";
 import { repeat, TOO_LATE } from "./calls.js";
 import { DEFAULT_TYPE, encode, FIELDS } from "./cloud-events.js";
 import type { Accepted, AddressedEvent, Event, EventOptions, Gap, NewEvent, PublishOptions } from "./events.js";
-import type { Handlers, JobHandler } from "./handlers.js";
+import type { Handler, Handlers } from "./handlers.js";
 import { acceptedIn, handleOf } from "./handles.js";
 import { keyEvents, keyVersion, type KeyEventsOptions } from "./keys.js";
 import { Log, type JobFields } from "./log.js";
@@ -57,9 +57,6 @@ export interface ClientOptions {
    */
   toJson?: (value: object) => unknown;
 }
-
-/** `Handlers` in a call of `work`. A mock that takes its types from `work` leaves `Use` open, and so can still call its handler. */
-type HandlersInCall<T, Use> = Use extends unknown ? (string extends Use ? JobHandler<T> : Handlers) : never;
 
 /** The connections for publishes and other short calls. Workers and streams have their own. */
 const CONNECTIONS_MAX = 64;
@@ -244,10 +241,10 @@ export class Client {
    * Calls `handler` for each event of a proxy. With an object of handlers by type, an event of any other type fails.
    * A handler must not block for long, because the same event loop renews the leases.
    */
-  async work<T = unknown, Use extends string = "call">(
+  async work<T = unknown>(
     channel: string,
     proxy: string,
-    handler: JobHandler<T> | HandlersInCall<T, Use>,
+    handler: Handler<T> | Handlers,
     options: WorkOptions = {},
   ): Promise<void> {
     await new Worker(

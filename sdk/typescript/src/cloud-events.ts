@@ -35,7 +35,7 @@ export interface Pulled extends Listed {
   suspect?: boolean;
   fencing?: number;
   body_base64: string;
-  /** How to read the data from the body. An older node has the data in `event` instead. */
+  /** How to read the data from the body. Without it, as from `MemoryClient`, `event` has the data. */
   data_format?: "json" | "text" | "binary" | "none";
 }
 

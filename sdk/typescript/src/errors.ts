@@ -132,8 +132,3 @@ export function stackTrace(thrown: unknown): string | undefined {
     return undefined;
   }
 }
-
-/** Whether a node has refused one of these fields, because it is older than that field. */
-export function lacksField({ message }: Problem, ...names: string[]): boolean {
-  return names.some((name) => message.includes(`unknown field \`${name}\``));
-}

@@ -73,7 +73,7 @@ export interface Event<T = unknown> {
   data: T;
   /** All of its CloudEvents attributes. */
   attributes: Record<string, string | number | boolean>;
-  /** When the cluster accepted it. An older node does not tell. */
+  /** When the cluster accepted it. */
   acceptedAt?: Date;
 }
 

@@ -1,18 +1,10 @@
 // Makes one function of a program's handlers and middleware.
 
 import { typeName } from "./arguments.js";
-import type { Delivery, Job } from "./events.js";
+import type { Job } from "./events.js";
 
 /** Returning acknowledges the event. Throwing fails the attempt; see also `Retry`, `Snooze` and `GiveUp`. */
-export type Handler<T = unknown> = (delivery: Delivery<T>) => unknown;
-
-/** A `Handler` that may publish. */
-export type JobHandler<T = unknown> = {
-  (delivery: Job<T>): unknown;
-  // With a property, TypeScript compares this type in both directions as a method's parameter.
-  // So a subclass or a fake of `Client` may declare `work` with a `Handler`.
-  readonly name?: string;
-};
+export type Handler<T = unknown> = (job: Job<T>) => unknown;
 
 /** A handler for each type of event. */
 // A method's parameter is compared in both directions, so each handler may declare its own type of data.
@@ -54,7 +46,7 @@ function checkFunction(what: string, value: unknown): void {
     throw new TypeError(`${what} must be a function, not a class`);
 }
 
-function byType(handlers: Handlers, onUnknownType?: (job: Job) => void): JobHandler {
+function byType(handlers: Handlers, onUnknownType?: (job: Job) => void): Handler {
   // An event's type must not find what an object inherits, such as `toString`.
   const known = new Map(Object.entries(handlers));
   if (known.size === 0)
@@ -69,7 +61,7 @@ function byType(handlers: Handlers, onUnknownType?: (job: Job) => void): JobHand
   };
 }
 
-function wrap(inner: JobHandler, middleware: Middleware): JobHandler {
+function wrap(inner: Handler, middleware: Middleware): Handler {
   checkFunction("a middleware", middleware);
   return async (job) => {
     let rest: Watched | undefined;
@@ -86,17 +78,17 @@ function wrap(inner: JobHandler, middleware: Middleware): JobHandler {
 
 /** Checks the handlers, and wraps them in the middleware, of which the first is the outermost. */
 export function compose(
-  handlers: JobHandler | Handlers,
+  handlers: Handler | Handlers,
   middleware: readonly Middleware[] = [],
   onUnknownType?: (job: Job) => void,
-): JobHandler {
+): Handler {
   const handler = ["Object", "Module"].includes(typeName(handlers))
     ? byType(handlers as Handlers, onUnknownType)
-    : (handlers as JobHandler);
+    : (handlers as Handler);
   checkFunction("the handler", handler);
   if (!Array.isArray(middleware))
     throw new TypeError(`middleware must be an array, not of type ${typeName(middleware)}`);
-  return middleware.reduceRight<JobHandler>(wrap, async (job) => {
+  return middleware.reduceRight<Handler>(wrap, async (job) => {
     const value = await handler(job);
     if (isGenerator(value)) throw new GeneratorError();
     return value;

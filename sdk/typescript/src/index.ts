@@ -17,7 +17,7 @@ export type {
   PublishOptions,
   QueueJob,
 } from "./events.js";
-export type { Handler, Handlers, JobHandler, Middleware } from "./handlers.js";
+export type { Handler, Handlers, Middleware } from "./handlers.js";
 export { LongNumber } from "./json.js";
 export type { KeyEventsOptions } from "./keys.js";
 export type { JobFields } from "./log.js";

@@ -22,7 +22,7 @@ function readPage(send: Send, channelPath: string, key: string, from: string | n
   const text = keyText(key);
   if (["", ".", ".."].includes(text)) throw new TypeError(`the key '${text}' cannot be part of a URL`);
   const path = `${channelPath}/keys/${encodeURIComponent(text)}?max=${EVENTS_MAX}&from=${from}`;
-  return send<Page>({ method: "GET", path, expects: "version", feature: "keys", release: "0.6.0" });
+  return send<Page>({ method: "GET", path, expects: "version" });
 }
 
 /** The sequence of a key's last event in the channel at `path`, or 0. */

@@ -1,24 +1,24 @@
 // A worker's leases: they are renewed until they are settled.
 
 import type { Address } from "./addresses.js";
-import { repeat, within, type Attempt } from "./calls.js";
+import { repeat, type Attempt } from "./calls.js";
 import type { Pulled } from "./cloud-events.js";
-import { AqueductError, lacksField, type Problem } from "./errors.js";
+import { AqueductError, type Problem } from "./errors.js";
 import { interrupt, type Interruptible } from "./interruptions.js";
 import { Joiner, type Part } from "./joiner.js";
-import { OLDER_MS, type Nodes, type Request } from "./nodes.js";
+import type { Nodes, Request } from "./nodes.js";
 import type { Outcome } from "./outcomes.js";
 import type { Pin } from "./pin.js";
 import { RenewalThread, TOKENS_MAX } from "./renewal-thread.js";
 import { afterRenewal, renewalIntervalMs } from "./rules.js";
 import { onAbort, pause, StopClock, type Cancellation } from "./signals.js";
 import { Slots } from "./slots.js";
-import { every, nextTurn, now } from "./timers.js";
+import { every, now } from "./timers.js";
 
 /** What is to become of an event. */
 export type Verdict =
   | { action: "ack" | "release" }
-  | { action: "nack"; delay_ms: number; reason: string; back_off?: true; stack_trace?: string }
+  | { action: "nack"; delay_ms?: number; reason: string; back_off?: true; stack_trace?: string }
   | { action: "snooze"; delay_ms: number }
   | { action: "give_up"; reason?: string; stack_trace?: string };
 
@@ -46,14 +46,7 @@ const SETTLEMENTS_MAX = 16;
 const BLOCKED_LEASES_MAX = 10;
 /** A renewal without an answer is followed by another after this time. After an outage, a new leader waits only five seconds for one. */
 const RENEWAL_REPEAT_MS = 1_000;
-/** The longest delay at a node of release 0.3.0. */
-const OLDER_DELAY_MS_MAX = 3_600_000;
 const ACK_KEY = JSON.stringify({ action: "ack" });
-
-/** Whether a node of release 0.3.0 has refused a settlement for what is newer. */
-function isFromOlderNode(problem: Problem): boolean {
-  return lacksField(problem, "snooze", "back_off") || problem.message.includes("delay_ms cannot be");
-}
 
 function finishEach(parts: Part<void>[], results: Settled["results"]): void {
   parts.forEach((part, index) => {
@@ -76,8 +69,6 @@ export class Leases {
   #leaseMs = 0;
   #periodMs = Infinity;
   #endRenewals = () => {};
-  /** Until then, no pull carries a settlement. */
-  #separateUntil = -Infinity;
   #renewal?: Promise<void>;
   #awaitedRenewal?: Promise<void>;
   #checkedAt = now();
@@ -89,7 +80,7 @@ export class Leases {
     private readonly path: string,
     private readonly worker: string,
     private readonly pin: Pin,
-    private readonly stop: AbortSignal,
+    stop: AbortSignal,
     /** Whether a refused renewal interrupts its job. */
     private readonly interrupts: boolean,
     private readonly jobTimeoutMs: number | undefined,
@@ -138,18 +129,6 @@ export class Leases {
     }
   }
 
-  /** Makes one attempt at a snooze, and resolves with whether the lease has ended. Unlike `settle`, it never fails the job. */
-  async trySnooze(pulled: Pulled, ms: number): Promise<boolean> {
-    const request = this.#request({ snooze: [pulled.token], delay_ms: ms }, []);
-    this.expectEnd(pulled);
-    const attempt: Attempt<Settled> = (cancellation) => this.nodes.attempt(request, cancellation);
-    const outcome = await within(ms, attempt, { signal: this.stop });
-    const hasEnded = "value" in outcome && !outcome.value.results[0].error;
-    if (hasEnded) this.end(pulled);
-    else this.#settling.delete(pulled.token);
-    return hasEnded;
-  }
-
   /**
    * Lets one attempt at a pull carry the acks that are about to be sent. After a failure, they go by themselves.
    * It carries no other verdict, because a stop cuts a pull short, and a node refuses a repeated nack.
@@ -158,11 +137,6 @@ export class Leases {
   async settleWith(
     pull: (settlement: object) => Promise<Outcome<PullAnswer>>,
   ): Promise<Outcome<PullAnswer> | undefined> {
-    if (now() < this.#separateUntil) {
-      // The settlement leaves first, which an older node works through faster.
-      await nextTurn();
-      return undefined;
-    }
     const parts = this.#joiner.takeWaiting(ACK_KEY);
     if (parts.length === 0) return undefined;
     const outcome = await pull({ ack: parts.map((part) => part.text) }).catch((error) => {
@@ -174,9 +148,8 @@ export class Leases {
       return outcome.value.pull_error ? undefined : outcome;
     }
     this.#joiner.putBack(ACK_KEY, parts);
-    if ("value" in outcome || !outcome.isFinal) return outcome;
-    // An older node refuses the field. After any other refusal, separate requests show which part it is meant for.
-    this.#separateUntil = now() + OLDER_MS;
+    // After a refusal, separate requests show which part it is meant for.
+    return "value" in outcome || !outcome.isFinal ? outcome : undefined;
   }
 
   /** Notes that the event is being settled, after which a renewal is refused. */
@@ -239,7 +212,7 @@ export class Leases {
       const touch = tokens.splice(0, TOKENS_MAX);
       // A renewal takes effect also if its answer is not awaited.
       const request = {
-        ...this.#request({ touch, lease_ms: this.leaseMs, consumer: this.worker }, ["consumer"]),
+        ...this.#request({ touch, lease_ms: this.leaseMs, consumer: this.worker }),
         pin: this.pin,
         isImpatient: true,
       };
@@ -288,34 +261,14 @@ export class Leases {
   }
 
   async #send(key: string, parts: Part<void>[], cancellation: Cancellation): Promise<void> {
-    const attempt = ({ action, ...options }: Verdict) => {
-      const request = this.#request(
-        { [action]: parts.map((part) => part.text), ...options },
-        action === "nack" ? ["reason"] : [],
-      );
-      return this.nodes.attempt<Settled>(request, cancellation);
-    };
-    const verdict = JSON.parse(key) as Verdict;
-    let outcome = await attempt(verdict);
-    if ("stack_trace" in verdict && "problem" in outcome && lacksField(outcome.problem, "stack_trace"))
-      outcome = await attempt({ ...verdict, stack_trace: undefined });
-    if ("delay_ms" in verdict && "problem" in outcome && isFromOlderNode(outcome.problem))
-      outcome = await attempt(this.#forOlderNode(verdict));
+    const { action, ...options } = JSON.parse(key) as Verdict;
+    const request = this.#request({ [action]: parts.map((part) => part.text), ...options });
+    const outcome = await this.nodes.attempt<Settled>(request, cancellation);
     if ("value" in outcome) finishEach(parts, outcome.value.results);
     else parts.forEach((part) => part.finish(outcome));
   }
 
-  #forOlderNode(verdict: Extract<Verdict, { delay_ms: number }>): Verdict {
-    const hint = "upgrade all nodes to release 0.4.0";
-    if (verdict.action === "snooze")
-      this.nodes.log.warn({ message: "a snooze counts as a failed attempt at this node", hint });
-    if (verdict.delay_ms > OLDER_DELAY_MS_MAX)
-      this.nodes.log.warn({ message: "a job comes again in an hour, the longest delay at this node", hint });
-    const reason = verdict.action === "snooze" ? "the handler asked for a snooze" : verdict.reason;
-    return { action: "nack", delay_ms: Math.min(verdict.delay_ms, OLDER_DELAY_MS_MAX), reason };
-  }
-
-  #request(body: object, newerFields: string[]): Request {
+  #request(body: object): Request {
     // A load balancer may pick a node that hangs several times before the lease ends.
     const silenceMs = Math.max(this.#periodMs / 2, 500);
     return {
@@ -324,7 +277,6 @@ export class Leases {
       body: JSON.stringify(body),
       expects: "results",
       silenceMs,
-      newerFields,
     };
   }
 }

@@ -78,7 +78,7 @@ export class MemoryNodes extends Nodes {
     return true;
   }
 
-  async #answer({ method, path, body = "{}", waitMs, feature }: Request): Promise<object> {
+  async #answer({ method, path, body = "{}", waitMs }: Request): Promise<object> {
     const [route, search] = path.split("?");
     const query = new URLSearchParams(search);
     const [, , root, name, kind, item, ...actions] = route.split("/").map(decodeURIComponent);
@@ -142,7 +142,9 @@ export class MemoryNodes extends Nodes {
       case "POST proxies * settle":
         return { results: settle(this.#proxy(name, item), parse(body)) };
       default:
-        return lack(kind === "subjects" ? "cancel and subjects" : (feature ?? "streams"));
+        return lack(
+          kind === "subjects" ? "cancel and subjects" : kind === "schedules" || kind === "keys" ? kind : "streams",
+        );
     }
   }
 

@@ -1,7 +1,7 @@
 // Single attempts at a cluster: which node gets one, and how long it may be silent.
 
 import type { Address } from "./addresses.js";
-import { lacksField, type Problem } from "./errors.js";
+import type { Problem } from "./errors.js";
 import { exchange, type Message } from "./exchange.js";
 import type { Log, Warning } from "./log.js";
 import { endingOf, ofAnswer, ofBroken, type Outcome } from "./outcomes.js";
@@ -25,12 +25,6 @@ export interface Request extends Message {
   pin?: Pin;
   /** The node that gets it in place of the current one, unless it is pinned. */
   to?: Address;
-  /** The fields of the body that a node of release 0.2.0 does not take. */
-  newerFields?: string[];
-  /** What the request needs, if an older node lacks its route. */
-  feature?: string;
-  /** The release that has brought the feature: 0.3.0. */
-  release?: string;
   /** A repeat would take effect again, so none follows an attempt that may have. */
   isUnrepeatable?: boolean;
 }
@@ -41,8 +35,6 @@ export type Send = <T>(request: Request, signal?: AbortSignal) => Promise<T>;
 const SILENCE_MS = 5_000;
 const SILENCE_MS_MIN = 100;
 const FLOOR_MS_MAX = 60_000;
-/** A node that has refused a field is sent none of the newer fields for this long. */
-export const OLDER_MS = 10_000;
 
 /** The nodes of a cluster. Requests go to one of them until it fails. */
 export class Nodes {
@@ -53,7 +45,6 @@ export class Nodes {
   #floorMs = 0;
   /** The limit after silence. Any answer ends it: behind a load balancer it shows that only one node is silent. */
   #raisedMs = 0;
-  readonly #olderUntil = new Map<Address, number>();
 
   constructor(
     readonly addresses: Address[],
@@ -109,7 +100,7 @@ export class Nodes {
       const target = pin?.target();
       const address = target?.address ?? request.to ?? this.#current;
       const pinned = target && { ...request, headers: { ...request.headers, "aqueduct-instance": target.instance } };
-      const outcome = await this.#negotiate<T>(address, target?.pool ?? address.pool, pinned ?? request, cancellation);
+      const outcome = await this.#sendTo<T>(address, target?.pool ?? address.pool, pinned ?? request, cancellation);
       if ("value" in outcome) {
         const { warnings, instance } = outcome.value as { warnings?: Warning[]; instance?: string };
         if (Array.isArray(warnings)) warnings.forEach((warning) => this.log.warn(warning));
@@ -131,20 +122,6 @@ export class Nodes {
 
   /** Only without a cluster: moves the clock to the next delayed event of these proxies, and returns whether one is due. */
   skipDelay?(paths: string[]): boolean;
-
-  /** Sends a request, and to an older node without its newer fields. */
-  async #negotiate<T>(address: Address, pool: Pool, request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
-    const { newerFields = [] } = request;
-    if (newerFields.length === 0 || now() > (this.#olderUntil.get(address) ?? -Infinity)) {
-      const outcome = await this.#sendTo<T>(address, pool, request, cancellation);
-      if ("value" in outcome || !lacksField(outcome.problem, ...newerFields)) return outcome;
-      this.#olderUntil.set(address, now() + OLDER_MS);
-    }
-    const body = JSON.stringify(JSON.parse(request.body ?? "{}"), (name, value: unknown) =>
-      newerFields.includes(name) ? undefined : value,
-    );
-    return this.#sendTo<T>(address, pool, { ...request, body }, cancellation);
-  }
 
   /** Sends a request, and learns from the time that it took. */
   async #sendTo<T>(address: Address, pool: Pool, request: Request, cancellation: Cancellation): Promise<Outcome<T>> {
@@ -170,10 +147,6 @@ export class Nodes {
       this.hasAnswered = true;
       this.#raisedMs = 0;
       this.#floorMs = Math.min(Math.max(3 * (answer.silenceMs - waitMs), this.#floorMs / 2), FLOOR_MS_MAX);
-    }
-    if (request.feature && !("value" in outcome) && outcome.problem.message.startsWith("there is no route")) {
-      const message = `${address.name} has no ${request.feature}, which need release ${request.release ?? "0.3.0"}`;
-      outcome.problem = { code: "version_mismatch", message, hint: "upgrade all nodes" };
     }
     return outcome;
   }

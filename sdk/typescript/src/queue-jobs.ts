@@ -3,7 +3,7 @@
 import { channelPath, proxyPath } from "./addresses.js";
 import { poll, pollMs } from "./calls.js";
 import { readEvent, type Listed } from "./cloud-events.js";
-import { AqueductError, JobFailed, lacksField } from "./errors.js";
+import { AqueductError, JobFailed } from "./errors.js";
 import { mayLackSubject, type Handle } from "./handles.js";
 import type { Nodes, Send } from "./nodes.js";
 import { endOfWait, noResult, progress, result, runningId, timedOut } from "./results.js";
@@ -52,8 +52,8 @@ interface Cancelled {
 }
 
 const WAIT_MS_MAX = 1_000;
-/** After these refusals the channel of results may still tell: it needs no newer node, and no right on the queue. */
-const ONLY_OF_STATUS = ["version_mismatch", "not_allowed", "unknown_proxy"];
+/** After these refusals the channel of results may still tell: it needs no right on the queue. */
+const ONLY_OF_STATUS = ["not_allowed", "unknown_proxy"];
 
 /** The jobs of one queue. */
 export class QueueJobs {
@@ -69,12 +69,7 @@ export class QueueJobs {
 
   async status<T>(job: Handle): Promise<JobStatus<T>> {
     const id = mayLackSubject(job) ? await runningId(this.send, job, this.channel) : job.id;
-    const answer = await this.#ask({ ...job, id }).catch((error: unknown) => {
-      if (!(error instanceof AqueductError && error.code === "version_mismatch")) throw error;
-      const message = "the status of a job needs all nodes to be of release 0.6.0 or later";
-      const hint = "upgrade all nodes, and remove their protocol_version_max";
-      throw new AqueductError({ code: error.code, message, hint }, error.status);
-    });
+    const answer = await this.#ask({ ...job, id });
     return {
       id: answer.id ?? id,
       phase: answer.phase,
@@ -111,26 +106,8 @@ export class QueueJobs {
 
   async cancel(job: Handle): Promise<Was> {
     const { id, seq, subject } = job;
-    if (mayLackSubject(job)) return await this.#cancel({ seqs: [seq] });
-    try {
-      return await this.#cancel({ id, seq, subject });
-    } catch (error) {
-      const isOlder =
-        error instanceof AqueductError && (error.code === "version_mismatch" || lacksField(error, "seq", "subject"));
-      if (!isOlder || !seq) throw error;
-      // After a restore the sequence may be another job's, but a duplicate may have another id than its job.
-      return await this.#cancel(job.isDuplicate ? { seqs: [seq] } : { id });
-    }
-  }
-
-  async #cancel(choice: object): Promise<Was> {
-    const request = {
-      method: "POST",
-      path: `${this.#path}/cancel`,
-      expects: "jobs",
-      feature: "cancellations of jobs",
-      release: "0.5.0",
-    };
+    const choice = mayLackSubject(job) ? { seqs: [seq] } : { id, seq, subject };
+    const request = { method: "POST", path: `${this.#path}/cancel`, expects: "jobs" };
     let from: number | undefined;
     do {
       const { jobs, next } = await this.send<Cancelled>({ ...request, body: JSON.stringify({ ...choice, from }) });
@@ -156,14 +133,7 @@ export class QueueJobs {
     for (const [name, value] of Object.entries({ seq, subject, results, wait_ms: waitMs })) {
       if (value) query.set(name, String(value));
     }
-    const request = {
-      method: "GET",
-      path: `${this.#path}/status?${query}`,
-      expects: "phase",
-      waitMs,
-      feature: "statuses of jobs",
-      release: "0.6.0",
-    };
+    const request = { method: "GET", path: `${this.#path}/status?${query}`, expects: "phase", waitMs };
     return poll<Reported>(this.nodes, this.send, request, signal);
   }
 }

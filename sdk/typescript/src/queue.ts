@@ -51,7 +51,7 @@ export interface Queue<Data = unknown, Result = unknown> {
   enqueueBatch(jobs: Iterable<EventOptions & { data: Data }>): Promise<Accepted[]>;
   /** Runs jobs until it is stopped. With handlers by type, a job of another type is snoozed for ten minutes before it fails. */
   work(handler: QueueHandler<Data, Result> | QueueHandlers<Data, Result>, options?: QueueWorkOptions): Promise<void>;
-  /** Where the job stands, with its progress and its result. All nodes must be of release 0.6.0 or later. */
+  /** Where the job stands, with its progress and its result. */
   status(job: Accepted | string): Promise<JobStatus<Result>>;
   /**
    * What the job's handler has returned. Throws `JobFailed` if the job has failed for good or is cancelled, an

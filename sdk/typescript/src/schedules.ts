@@ -3,11 +3,11 @@
 import { isDeepStrictEqual } from "node:util";
 import { checkType, given } from "./arguments.js";
 import { DEFAULT_SOURCE, encode } from "./cloud-events.js";
-import { AqueductError, lacksField } from "./errors.js";
+import { AqueductError } from "./errors.js";
 import type { EventOptions } from "./events.js";
 import { JsonText, parse, type ToJson } from "./json.js";
 import type { Send } from "./nodes.js";
-import { change, readIfRefused } from "./settings.js";
+import { change } from "./settings.js";
 
 /** The settings of a schedule and of its event, to which it gives an id and a time. */
 export interface ScheduleOptions extends Omit<EventOptions, "id" | "delayMs" | "at"> {
@@ -67,7 +67,6 @@ export const SCHEDULE_OPTIONS = [
   "contentType",
   "attributes",
 ] as const;
-const feature = "schedules";
 
 /** Creates or replaces the schedule at `path`. A caller who may not do so succeeds if it exists as described. */
 export async function ensureSchedule(
@@ -84,17 +83,21 @@ export async function ensureSchedule(
   const { json } = encode(data, { ...fields, id: "template" }, toJson, false);
   const settings = { schedule, zone, no_overlap: noOverlap, deadline_ms: deadlineMs && Math.round(deadlineMs) };
   try {
-    await send({ ...change("PUT", path, { ...settings, event: new JsonText(json) }), feature });
+    await send(change("PUT", path, { ...settings, event: new JsonText(json) }));
   } catch (error) {
-    if (error instanceof AqueductError && lacksField(error, "deadline_ms")) {
-      throw new AqueductError(
-        { code: "version_mismatch", message: "a schedule's deadline needs release 0.4.0", hint: "upgrade all nodes" },
-        error.status,
-      );
-    }
-    const found = await readIfRefused<Definition>(send, path, error);
+    const found = await readIfRefused(send, path, error);
     if (!found || !isDeepStrictEqual(comparable(found), comparable({ ...settings, event: found.event && parse(json) })))
       throw error;
+  }
+}
+
+/** The schedule at `path`, if `error` says that the caller may not change it, and the caller may read it. */
+async function readIfRefused(send: Send, path: string, error: unknown): Promise<Definition | undefined> {
+  if (!(error instanceof AqueductError && error.status === 403)) return undefined;
+  try {
+    return await send<Definition>({ method: "GET", path, expects: "answered_by" });
+  } catch (second) {
+    if (!(second instanceof AqueductError && (second.status === 403 || second.status === 404))) throw second;
   }
 }
 
@@ -124,7 +127,7 @@ function comparable({ schedule, zone, no_overlap, deadline_ms, event = {} }: Def
 /** Removes the schedule at `path` if it exists. */
 export async function removeSchedule(send: Send, path: string): Promise<void> {
   try {
-    await send({ ...change("DELETE", path), feature });
+    await send(change("DELETE", path));
   } catch (error) {
     if (!(error instanceof AqueductError && error.code === "unknown_schedule")) throw error;
   }
@@ -136,7 +139,6 @@ export async function schedules(send: Send, path: string): Promise<Schedule[]> {
     method: "GET",
     path: `${path}/schedules`,
     expects: "schedules",
-    feature,
   });
   return answer.schedules.map((report) => {
     const {
@@ -169,18 +171,13 @@ export async function schedules(send: Send, path: string): Promise<Schedule[]> {
 
 /** Pauses or resumes the schedule at `path`. */
 export async function switchSchedule(send: Send, path: string, action: "pause" | "resume"): Promise<void> {
-  await send({ ...change("POST", `${path}/${action}`), feature });
+  await send(change("POST", `${path}/${action}`));
 }
 
 /** Publishes the event of the schedule at `path`, and returns its sequence. */
 export async function runSchedule(send: Send, path: string): Promise<number> {
   // The run is not repeated, so a request that can be finds a node that answers.
-  await send({ method: "GET", path, expects: "answered_by", feature });
-  const request = {
-    ...change("POST", `${path}/run`),
-    feature: "manual runs of schedules",
-    release: "0.4.0",
-    isUnrepeatable: true,
-  };
+  await send({ method: "GET", path, expects: "answered_by" });
+  const request = { ...change("POST", `${path}/run`), isUnrepeatable: true };
   return (await send<{ last_run_seq: number }>(request)).last_run_seq;
 }

@@ -41,17 +41,15 @@ export interface ProxyReport {
   properties: { property: string; effective: unknown }[];
   types: string[];
   filter?: string | null;
-  pending: number;
-  in_flight: number;
-  backlog?: Backlog;
+  backlog: Backlog;
 }
 
-/** The settings of a channel or a proxy, as they are sent and as a node reports them. */
+/** The settings of a channel or a proxy, as they are sent. */
 interface Described {
   qos: Qos;
   from?: ProxyOptions["start"];
   types?: string[];
-  filter?: string | null;
+  filter?: string;
 }
 
 /** Creates the channel at `path`, or updates it if asked to. */
@@ -99,29 +97,7 @@ async function differs(send: Send, path: string, settings: Described, update?: b
     return false;
   } catch (error) {
     if (update && error instanceof AqueductError && error.code.endsWith("_exists")) return true;
-    // An older node compares only for a user who may create.
-    const found = await readIfRefused<Described>(send, path, error);
-    if (found && isAsDescribed(found, settings)) return false;
     throw error;
-  }
-}
-
-/** Compares texts, because only a node can tell that `30s` is 30000. */
-function isAsDescribed(found: Described, { qos, types = [], filter }: Described): boolean {
-  const textOf = (patterns: string[] = []) => String(patterns.map((pattern) => pattern.replace(/^\*::/, "")).sort());
-  const hasQos = Object.entries(qos).every(([name, value]) => String(found.qos[name]) === String(value));
-  return (
-    hasQos && (types.length === 0 || textOf(types) === textOf(found.types)) && (!filter || filter === found.filter)
-  );
-}
-
-/** What exists at `path`, if `error` says that the caller may not change it, and the caller may read it. */
-export async function readIfRefused<T>(send: Send, path: string, error: unknown): Promise<T | undefined> {
-  if (!(error instanceof AqueductError && error.status === 403)) return undefined;
-  try {
-    return await send<T>({ method: "GET", path, expects: "answered_by" });
-  } catch (second) {
-    if (!(second instanceof AqueductError && (second.status === 403 || second.status === 404))) throw second;
   }
 }
 
@@ -144,8 +120,7 @@ export function propertiesOf({ properties }: Pick<ProxyReport, "properties">): R
   return Object.fromEntries(properties.map(({ property, effective }) => [property, effective]));
 }
 
-/** The backlog in a report. An older leader does not tell delayed events from ready ones. */
-export function backlogOf({ backlog, pending, in_flight }: ProxyReport): Backlog {
-  const { ready, leased, delayed } = backlog ?? { ready: pending - in_flight, leased: in_flight, delayed: 0 };
+/** The backlog in a report, without its other counts. */
+export function backlogOf({ backlog: { ready, leased, delayed } }: ProxyReport): Backlog {
   return { ready, leased, delayed };
 }

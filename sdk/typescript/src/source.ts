@@ -5,7 +5,7 @@ import { proxyPath, type Address } from "./addresses.js";
 import { repeat, TOO_LATE, within, type Attempt } from "./calls.js";
 import type { Pulled } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
-import type { JobHandler } from "./handlers.js";
+import type { Handler } from "./handlers.js";
 import { LEASE_MS_MAX, Leases, type Lease, type PullAnswer } from "./leases.js";
 import type { Nodes, Request } from "./nodes.js";
 import { Pin } from "./pin.js";
@@ -19,8 +19,6 @@ export interface Task extends Lease {
   source: Source;
   /** When it was started, or until then when it was pulled. */
   since: number;
-  /** When to release a suspect that could not be snoozed. */
-  releaseAt?: number;
 }
 
 const PULL_SILENCE_MS = 3_000;
@@ -37,9 +35,8 @@ const SETTINGS_MS = 10_000;
 /** A proxy with its handler. */
 export class Source {
   readonly path: string;
-  /** Set by `open`, as are the next two. */
+  /** Set by `open`, as is the next. */
   leases!: Leases;
-  hasDelays = false;
   maxDeliveries = Infinity;
   /** Until then, a pull that was cancelled and not repeated may take events: the leader learns of a closed connection late or never. */
   pullOpenUntil = -Infinity;
@@ -52,7 +49,7 @@ export class Source {
     private readonly nodes: Nodes,
     readonly channel: string,
     readonly proxy: string,
-    readonly handler: JobHandler,
+    readonly handler: Handler,
     private readonly worker: string,
     private readonly stop: AbortSignal,
     private readonly options: { interrupt?: boolean; jobTimeoutMs?: number },
@@ -75,7 +72,6 @@ export class Source {
 
   #adopt(proxy: ProxyReport): void {
     const values = propertiesOf(proxy);
-    this.hasDelays = values.redelivery_delay !== "0";
     this.maxDeliveries = Number(values.max_deliveries) || Infinity;
     this.leases.leaseMs = Math.min(Number(values.ack_wait), LEASE_MS_MAX);
   }
@@ -129,8 +125,7 @@ export class Source {
 
   /** Asks one node after another. The client keeps to its own node, which may well be healthy. */
   async #repeatLast(id: string, max: number, asked: Address): Promise<Pulled[] | undefined> {
-    // Without its id it would be a new pull, so a node that lacks the field refuses it.
-    const request = { ...this.#pullRequest(id, max, 0), newerFields: [], silenceMs: LAST_PULL_SILENCE_MS };
+    const request = { ...this.#pullRequest(id, max, 0), silenceMs: LAST_PULL_SILENCE_MS };
     let to = asked;
     const attempt: Attempt<PullAnswer> = (cancellation) => {
       to = this.nodes.after(to);
@@ -163,7 +158,6 @@ export class Source {
       path: `${this.path}/pull`,
       headers: { prefer: "body-once" },
       body: JSON.stringify(body),
-      newerFields: ["id"],
       expects: "deliveries",
       waitMs,
       silenceMs: PULL_SILENCE_MS,

@@ -27,14 +27,7 @@ export interface StreamOptions {
 
 const KEEP_ALIVE_MS = 2_000;
 const KEEP_ALIVE = `keep-alive=${KEEP_ALIVE_MS / 1_000}`;
-/** An older node sends a comment only every 30 seconds. */
-const OLDER_SILENCE_MS = 35_000;
 const RECONNECT_PAUSE_MS = 200;
-const UNTIL_IS_UNKNOWN = {
-  code: "version_mismatch",
-  message: "the node does not know `until`, so the stream would never end",
-  hint: "upgrade all nodes to 0.5.0 or later",
-};
 
 /** What a stream asks a node for. `until` is empty if it has no end. */
 interface Target {
@@ -57,7 +50,7 @@ export function stream<T>(nodes: Nodes, path: string, options?: StreamOptions): 
   const from = positionText("start", start);
   const query = new URLSearchParams({ from, filter });
   typeList(types).forEach((type) => query.append("type", type));
-  // Release 0.4.0 took `time:` without `until`, and its programs expect sequences in a gap.
+  // A start with `time:` and no end gets only gaps with sequences, and the node warns instead.
   const takesStartGap = until !== "" || !/^time:/i.test(from);
   const target = { path, eventsPath: `${path}/events?${query}`, until: positionText("until", until), takesStartGap };
   const ended = new AbortController();
@@ -120,11 +113,9 @@ async function* readUntil<T>(
         },
         patience,
       );
-      end = String(response.headers["aqueduct-until"] ?? "");
-      if (until && !end) throw new AqueductError(UNTIL_IS_UNKNOWN);
+      end = String(response.headers["aqueduct-until"] ?? until);
       if ((await currentId()) !== channelId) continue;
-      const silenceMs =
-        response.headers["preference-applied"] === KEEP_ALIVE ? KEEP_ALIVE_MS + nodes.limitMs() : OLDER_SILENCE_MS;
+      const silenceMs = KEEP_ALIVE_MS + nodes.limitMs();
       for await (const { event, id, data } of messages(response, silenceMs, () =>
         nodes.noteSilence(address, nodes.limitMs()),
       )) {

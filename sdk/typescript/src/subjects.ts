@@ -49,7 +49,6 @@ interface Page {
 }
 
 const WAIT_MS_MAX = 2_000;
-const feature = "subjects";
 
 function subjectPath(path: string, subject: string): string {
   if (!Number.isInteger(subject)) checkType("a subject", subject ?? null, "string");
@@ -68,7 +67,7 @@ export async function cancel(
   const { pending } = given(options, ["pending"]);
   checkType("pending", pending, "boolean");
   const body = pending ? { body: JSON.stringify({ pending }) } : {};
-  const request = { method: "DELETE", path: subjectPath(path, subject), expects: "cancelled", feature, ...body };
+  const request = { method: "DELETE", path: subjectPath(path, subject), expects: "cancelled", ...body };
   const answer = await send<Omit<Cancellation, "mayHaveBeenDelivered"> & { may_have_been_delivered: boolean }>(request);
   const left = answer.pending?.length ? { pending: answer.pending } : {};
   return {
@@ -99,7 +98,6 @@ export async function last<T>(
       path: `${subjectPath(path, subject)}?wait_ms=${waitMs}&after=${after}`,
       expects: "event",
       waitMs,
-      feature,
     };
     try {
       return readEvent<T>(await poll<Listed>(nodes, send, request, signal));
@@ -120,7 +118,7 @@ export async function* subjects<T>(
   const query = new URLSearchParams({ max: String(EVENTS_MAX), filter });
   typeList(types).forEach((type) => query.append("type", type));
   for (;;) {
-    const page = await send<Page>({ method: "GET", path: `${path}/subjects?${query}`, expects: "events", feature });
+    const page = await send<Page>({ method: "GET", path: `${path}/subjects?${query}`, expects: "events" });
     if (page.unreadable?.length) {
       throw new AqueductError({
         code: "storage_failed",

@@ -60,7 +60,7 @@ const FULL_PAUSE_MS = 100;
 
 function transaction(id: string, acks: readonly Ack[], events: string[]): Request {
   const body = `{"id":${JSON.stringify(id)},"ack":${JSON.stringify(acks)},"publish":[${events.join(",")}]}`;
-  return { method: "POST", path: "/v1/transactions", body, expects: "accepted", feature: "transactions" };
+  return { method: "POST", path: "/v1/transactions", body, expects: "accepted" };
 }
 
 /** An event id that is the same in each repeat of the transaction. */

@@ -176,12 +176,10 @@ export class Worker {
     let waitMs = untilEmpty ? 0 : PULL_WAIT_MS;
     while (!this.#stop.signal.aborted) {
       const { step, mayPull, suspect } = this.#suspects.decide(this.#held, [...this.#jobs]);
-      const stale = this.#take(({ pulled, since, releaseAt = Infinity }) =>
-        pulled.suspect ? step === "give_back" && now() >= releaseAt : now() - since >= HELD_MS,
-      );
+      const stale = this.#take(({ pulled, since }) => !pulled.suspect && now() - since >= HELD_MS);
       if (stale.length > 0) {
         await release(stale);
-      } else if (suspect && step === "give_back" && suspect.releaseAt === undefined) {
+      } else if (suspect && step === "give_back") {
         await this.#giveBack(suspect);
       } else if (suspect && step === "start" && this.#freeSlots() > 0) {
         await this.#startSuspect(suspect);
@@ -246,10 +244,10 @@ export class Worker {
     return [...taken];
   }
 
-  /** Snoozes a suspect. If the node cannot, the worker keeps it as long and then releases it, which costs no attempt either. */
+  /** Snoozes a suspect, which costs no attempt. */
   async #giveBack(suspect: Task): Promise<void> {
-    if (await suspect.source.leases.trySnooze(suspect.pulled, GIVE_BACK_MS)) this.#take((task) => task === suspect);
-    else suspect.releaseAt = now() + GIVE_BACK_MS;
+    this.#take((task) => task === suspect);
+    await suspect.source.leases.settle(suspect.pulled, { action: "snooze", delay_ms: GIVE_BACK_MS });
   }
 
   /** Releases the other held events first, because a crash would cost each an attempt. */

@@ -1,4 +1,4 @@
-// Lost and endless answers, the reasons of failures, suspects, and nodes that know none of these.
+// Lost and endless answers, the reasons of failures, and suspects.
 
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, Retry, Snooze } from "aqueduct-client";
 import { access, api, events, gate, order, setUp, until } from "./cluster.js";
-import { forward, problem, refuseField, reply, serve } from "./servers.js";
+import { forward, problem, reply, serve } from "./servers.js";
 
 const clientOf = ({ url }) => new Client(url, { token: access.token, log: () => {} });
 const bodies = ({ requests }, end) =>
@@ -89,51 +89,28 @@ for (const isStopped of [false, true]) {
   });
 }
 
-test("an older node gets no newer fields", async (context) => {
-  const { client, channel } = await setUp();
-  await client.publish(channel, 1);
-  const [leader] = (await order("urls")).split(",");
-  const gateway = await serve(context, (request, response) => {
-    const field = ["id", "settle"].find((name) => request.body.includes(`"${name}"`));
-    if (field) refuseField(response, field);
-    else forward(leader, request, response);
-  });
-  const got = [];
-  await clientOf(gateway).work(channel, "p", ({ delivery }) => got.push(delivery), { untilEmpty: true });
-  assert.deepEqual(got, [1]);
-  assert.deepEqual(
-    bodies(gateway, "/pull")
-      .slice(0, 3)
-      .map((body) => "id" in body),
-    [true, false, false],
-  );
-});
-
-test("an older node gets a plain nack of at most an hour for a snooze, a long retry and a back-off", async (context) => {
+test("the error of a handler decides the delay", async (context) => {
   const { client, channel } = await setUp();
   await client.publishBatch(channel, events([0, 1, 2]));
   const [leader] = (await order("urls")).split(",");
-  const delays = new Set();
-  const gateway = await serve(context, (request, response) => {
-    const body = JSON.parse(request.body || "{}");
-    const field = ["settle", "snooze", "back_off"].find((name) => name in body);
-    const message = field ? `unknown field \`${field}\`` : `delay_ms cannot be ${body.delay_ms}`;
-    if (field || body.delay_ms > 3_600_000)
-      return reply(response, 400, { error: { ...problem("bad_request"), message } });
-    if (body.nack) delays.add(body.delay_ms);
-    forward(leader, request, response);
-  });
+  const gateway = await serve(context, (request, response) => forward(leader, request, response));
   const stop = new AbortController();
   await clientOf(gateway).work(
     channel,
     "p",
     ({ data }) => {
       if (data === 2) stop.abort();
-      throw [new Snooze(900_000), new Retry(86_400_000), new Error()][data];
+      throw [new Snooze(900_000), new Retry(1e12), new Error()][data];
     },
     { signal: stop.signal },
   );
-  assert.deepEqual(delays, new Set([900_000, 3_600_000, 1000]));
+  const delays = bodies(gateway, "/settle")
+    .filter(({ nack, snooze }) => nack ?? snooze)
+    .map(({ nack, delay_ms, back_off }) => `${nack ? "nack" : "snooze"} ${delay_ms} ${back_off}`);
+  assert.deepEqual(
+    new Set(delays),
+    new Set(["snooze 900000 undefined", "nack 604800000 undefined", "nack undefined true"]),
+  );
 });
 
 test("an endless answer fails its attempt", async (context) => {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Client, GiveUp, Retry } from "aqueduct-client";
 import { access, api, block, events, gate, nightly, order, runProgram, setUp, until, WITH_CLIENT } from "./cluster.js";
-import { forward, refuseField, serve } from "./servers.js";
+import { forward, problem, reply, serve } from "./servers.js";
 
 const settlements = (front) =>
   front.requests.filter(({ url }) => url.endsWith("/settle")).map(({ body }) => JSON.parse(body));
@@ -15,7 +15,7 @@ test("while acks are slow, a worker holds twice its concurrency and renews those
   const acks = gate();
   const front = await serve(context, async (request, response) => {
     // A pull that carried the acks would be as slow as they are.
-    if (request.body.includes('"settle"')) return refuseField(response, "settle");
+    if (request.body.includes('"settle"')) return reply(response, 400, { error: problem("bad_request") });
     if (request.body.includes('"ack"')) await acks.opened;
     forward(leader, request, response);
   });

@@ -92,9 +92,7 @@ test("a stream leaves a node that hangs", async (context) => {
   const [leader] = await nodeUrls();
   const hanging = await serve(context, (request, response) => {
     if (!request.url.includes("/events")) return forward(leader, request, response);
-    response
-      .writeHead(200, { "content-type": "text/event-stream", "preference-applied": request.headers.prefer })
-      .write(": keep-alive\n");
+    response.writeHead(200, { "content-type": "text/event-stream" }).write(": keep-alive\n");
   });
   const stream = new Client([hanging.url, leader], { ...access, timeoutMs: 1000, ...quiet }).stream(channel, {
     start: "all",

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { Client, Snooze } from "aqueduct-client";
 import { access, api, events, gate, order, setUp, until } from "./cluster.js";
-import { forward, problem, refuseField, reply, serve } from "./servers.js";
+import { forward, problem, reply, serve } from "./servers.js";
 
 const bodies = ({ requests }, end) =>
   requests.filter(({ url }) => url.endsWith(end)).map(({ body }) => JSON.parse(body));
@@ -123,14 +123,14 @@ test("a stop repeats a waiting pull once, under its id and without a wait", asyn
   );
 });
 
-test("an older node gets settlements and pulls apart", async (context) => {
+test("the acks of a refused pull go by themselves", async (context) => {
   const node = await start(context, ["a", "b", "c"], () => {}, {
-    onJoined: (response) => refuseField(response, "settle"),
+    onJoined: (response) => reply(response, 400, { error: problem("bad_request") }),
   });
-  const { pulls, settlements } = await node.stopAfter(5);
+  const { pulls, settlements } = await node.stopAfter(7);
   assert.deepEqual(
     [pulls.filter(({ settle }) => settle).length, settlements.flatMap(({ ack }) => ack).sort()],
-    [1, ["a", "b", "c"]],
+    [3, ["a", "b", "c"]],
   );
 });
 

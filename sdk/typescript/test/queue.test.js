@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { Client, GiveUp, makeDelivery, Snooze } from "aqueduct-client";
 import { MemoryClient } from "aqueduct-client/testing";
 import { access, api, events, gate, nightly, order, until } from "./cluster.js";
-import { forward, problem, refuseField, reply, serve } from "./servers.js";
+import { forward, reply, serve } from "./servers.js";
 
 const MEMORY = "in memory";
 const CLUSTER = "on a cluster";
@@ -125,25 +125,19 @@ testIn([MEMORY, CLUSTER], "a waiting job is cancelled by its handle or its id", 
   assert.deepEqual(done, [3]);
 });
 
-testIn(
-  [CLUSTER],
-  "the search for an id goes on from page to page, and an older node is named",
-  async ({ name, context }) => {
-    const answers = [
-      [200, { jobs: [], next: 4097 }],
-      [200, { jobs: [{ seq: 5000, was: "waiting" }] }],
-      [404, { error: { ...problem("not_found"), message: "there is no route" } }],
-    ];
-    const [leader] = (await order("urls")).split(",");
-    const gateway = await serve(context, (request, response) =>
-      request.url.endsWith("/cancel") ? reply(response, ...answers.shift()) : forward(leader, request, response),
-    );
-    const queue = new Client(gateway.url, { token: access.token }).queue(name);
-    assert.equal(await queue.cancel("a"), "waiting");
-    assert.deepEqual(JSON.parse(gateway.requests.at(-1).body), { id: "a", from: 4097 });
-    await assert.rejects(queue.cancel("a"), { code: "version_mismatch" });
-  },
-);
+testIn([CLUSTER], "the search for an id goes on from page to page", async ({ name, context }) => {
+  const answers = [
+    [200, { jobs: [], next: 4097 }],
+    [200, { jobs: [{ seq: 5000, was: "waiting" }] }],
+  ];
+  const [leader] = (await order("urls")).split(",");
+  const gateway = await serve(context, (request, response) =>
+    request.url.endsWith("/cancel") ? reply(response, ...answers.shift()) : forward(leader, request, response),
+  );
+  const queue = new Client(gateway.url, { token: access.token }).queue(name);
+  assert.equal(await queue.cancel("a"), "waiting");
+  assert.deepEqual(JSON.parse(gateway.requests.at(-1).body), { id: "a", from: 4097 });
+});
 
 for (const interrupt of [true, false]) {
   testIn(
@@ -401,32 +395,6 @@ testIn([CLUSTER], "a pattern gives a worker its right on results", async ({ clie
   await new Client(process.env.NODE_URLS, { ...access, token }).queue(name, KEEP).work(() => 2, drain);
   assert.equal(await queue.result(job), 2);
 });
-
-for (const older of ["node", "leader"]) {
-  testIn([CLUSTER], `an older ${older} serves all calls but status`, async ({ name, context }) => {
-    const [leader] = (await order("urls")).split(",");
-    const gateway = await serve(context, (request, response) => {
-      const isStatus = request.url.includes("/jobs/status");
-      const isNewer = isStatus || (request.url.endsWith("/cancel") && "seq" in JSON.parse(request.body));
-      if (!isNewer) forward(leader, request, response);
-      else if (older === "leader") reply(response, 409, { error: problem("version_mismatch") });
-      else if (isStatus) reply(response, 404, { error: { ...problem("not_found"), message: "there is no route" } });
-      else refuseField(response, "seq");
-    });
-    const client = new Client(gateway.url, { token: access.token });
-    const queue = client.queue(name, { ...KEEP, channelQos: { on_same_subject: "keep_first" } });
-    const jobs = [];
-    for (const subject of "abcc") jobs.push(await queue.enqueue(subject, { subject }));
-    const [done, cancelled, , duplicate] = jobs;
-    const states = [];
-    for (const job of [{ ...done, id: "lost" }, cancelled, duplicate]) states.push(await queue.cancel(job));
-    assert.deepEqual(states, ["ended", "waiting", "waiting"]);
-    await queue.work((job) => (job.progress("half"), job.data), drain);
-    assert.deepEqual([await queue.result(done), await queue.progress(done)], ["a", "half"]);
-    await assert.rejects(queue.result(cancelled, soon), { name: "JobFailed" });
-    await assert.rejects(queue.status(done), { code: "version_mismatch", message: /all nodes .* release 0\.6\.0/ });
-  });
-}
 
 testIn(
   [MEMORY, CLUSTER],

@@ -27,10 +27,6 @@ export const reply = (response, status, json) => response.writeHead(status).end(
 
 export const problem = (code) => ({ code, message: code, hint: "", retryable: false });
 
-/** Answers as a node does that is older than a field. */
-export const refuseField = (response, name) =>
-  reply(response, 400, { error: { ...problem("bad_request"), message: `unknown field \`${name}\`` } });
-
 /** The events of a publish request. */
 export const eventsOf = (request) => [JSON.parse(request.body)].flat();
 

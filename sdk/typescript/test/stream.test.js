@@ -125,7 +125,7 @@ test("a start by time before the history gives a gap", async () => {
   );
 });
 
-test("only a stream that release 0.4 lacked gets a gap without sequences", async (context) => {
+test("a start with the prefix time gets a gap without sequences only with until", async (context) => {
   const body = 'event: start_gap\ndata: {}\n\nevent: gap\ndata: {"first":8,"last":9}\n\n';
   for (const [options, range] of [
     [{ start: "-2h" }],
@@ -148,11 +148,6 @@ test("a stream's start and end may be dates", async () => {
     assert.deepEqual(await dataOf(client.stream(channel, { start: "all", until: past })), []);
   }
   assert.throws(() => client.stream(channel, { start: new Date(NaN) }), /start must be a valid Date/);
-});
-
-test("a node that ignores the end of a stream is an error", async (context) => {
-  const { client } = await nodeWith(context, [[]]);
-  await assert.rejects(client.stream("c", { until: "now" }).next(), { code: "version_mismatch" });
 });
 
 test("received events have their time", async () => {

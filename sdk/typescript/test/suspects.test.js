@@ -2,49 +2,42 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Client } from "aqueduct-client";
 import { access, api, gate, nightly, order, setUp, until } from "./cluster.js";
-import { forward, refuseField, serve } from "./servers.js";
+import { forward, serve } from "./servers.js";
 
 // The rules take minutes, so some tests give them the time.
 const { Suspects } = await import(new URL("suspects.js", import.meta.resolve("aqueduct-client")));
 
-for (const action of ["snooze", "release"]) {
-  test(
-    `a hung job and a suspect stop no other job, and the suspect is given back by a ${action}`,
-    nightly(),
-    async (context) => {
-      const { client, channel } = await setUp();
-      await client.ensureProxy(channel, "q", { qos: { max_deliveries: 2, ack_wait: "5m" } });
-      await client.publish(channel, "hung");
-      const [leader] = (await order("urls")).split(",");
-      const [started, hasSuspect, end] = [[], gate(), gate()];
-      const gateway = await serve(context, async (request, response) => {
-        if (started.length > 0) await hasSuspect.opened;
-        if (action === "release" && request.body.includes('"snooze"')) return refuseField(response, "snooze");
-        if (!response.destroyed) forward(leader, request, response);
-      });
-      const handle = ({ data }) => started.push(data) && data === "hung" && end.opened;
-      const working = new Client(gateway.url, { token: access.token, log: () => {} }).work(channel, "q", handle, {
-        concurrency: 8,
-        untilEmpty: true,
-      });
-      try {
-        await until(() => started.length > 0);
-        await client.publish(channel, "suspect");
-        await api("POST", `${channel}/proxies/q/pull`, '{"max": 1, "wait_ms": 20000, "lease_ms": 1000}');
-        hasSuspect.open();
-        await until(() => gateway.requests.some(({ body }) => body.includes(`"${action}"`)));
-        await client.publish(channel, "sound");
-        await until(() => started.length > 1);
-        assert.deepEqual(started, ["hung", "sound"]);
-      } finally {
-        end.open();
-      }
-      await working;
-      assert.equal((await api("GET", `${channel}/proxies/q`)).acked, 3);
-      assert.ok(!gateway.requests.some(({ body }) => body.includes('"nack"')));
-    },
-  );
-}
+test("a hung job and a suspect stop no other job", nightly(), async (context) => {
+  const { client, channel } = await setUp();
+  await client.ensureProxy(channel, "q", { qos: { max_deliveries: 2, ack_wait: "5m" } });
+  await client.publish(channel, "hung");
+  const [leader] = (await order("urls")).split(",");
+  const [started, hasSuspect, end] = [[], gate(), gate()];
+  const gateway = await serve(context, async (request, response) => {
+    if (started.length > 0) await hasSuspect.opened;
+    if (!response.destroyed) forward(leader, request, response);
+  });
+  const handle = ({ data }) => started.push(data) && data === "hung" && end.opened;
+  const working = new Client(gateway.url, { token: access.token, log: () => {} }).work(channel, "q", handle, {
+    concurrency: 8,
+    untilEmpty: true,
+  });
+  try {
+    await until(() => started.length > 0);
+    await client.publish(channel, "suspect");
+    await api("POST", `${channel}/proxies/q/pull`, '{"max": 1, "wait_ms": 20000, "lease_ms": 1000}');
+    hasSuspect.open();
+    await until(() => gateway.requests.some(({ body }) => body.includes('"snooze"')));
+    await client.publish(channel, "sound");
+    await until(() => started.length > 1);
+    assert.deepEqual(started, ["hung", "sound"]);
+  } finally {
+    end.open();
+  }
+  await working;
+  assert.equal((await api("GET", `${channel}/proxies/q`)).acked, 3);
+  assert.ok(!gateway.requests.some(({ body }) => body.includes('"nack"')));
+});
 
 test("a suspect waits five minutes for a hung suspect, and names it once", () => {
   const [hung, suspect] = [1, 2].map((seq) => ({ since: 0, pulled: { seq, suspect: true }, source: { path: "p" } }));

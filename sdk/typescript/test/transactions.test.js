@@ -222,18 +222,17 @@ test("two users with one transaction id both publish", async () => {
   assert.deepEqual(await stored(channel), [0, 1, 1]);
 });
 
-test("an older node fails the job and the new calls", async (context) => {
+test("a refused transaction fails the job", async (context) => {
   const { client, channel, out, leader } = await setUpJobs(1);
   await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });
   const { url } = await serve(context, (request, response) => {
-    if (!/transactions|subjects/.test(request.url)) return forward(leader, request, response);
-    reply(response, 404, { error: { ...problem("not_found"), message: `there is no route ${request.url}` } });
+    if (!request.url.endsWith("/transactions")) return forward(leader, request, response);
+    reply(response, 400, { error: { ...problem("bad_request"), message: "it is refused" } });
   });
   const own = new Client(url, { token: access.token, log() {} });
   await own.work(channel, "p", (job) => job.publish(out, 0), { untilEmpty: true });
-  await assert.rejects(own.last(channel, "s"), { code: "version_mismatch" });
   assert.deepEqual(await stored(out), []);
-  assert.match(await deadLetters(channel), /has no transactions/);
+  assert.match(await deadLetters(channel), /it is refused/);
 });
 
 test("a delivery for a test shows what was published", () => {

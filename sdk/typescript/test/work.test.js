@@ -78,7 +78,7 @@ test("failures back off and can be given up", async () => {
 
 test("the delays of the proxy replace the backoff", async () => {
   const { client, channel } = await setUp();
-  // With the worker's own backoff, these attempts would take four minutes.
+  // With the default backoff, these attempts would take four minutes.
   await client.ensureProxy(channel, "quick", { qos: { redelivery_delay: "10ms", max_deliveries: 10 } });
   await client.publish(channel, 1);
   const stop = new AbortController();

@@ -32,13 +32,9 @@ async def ensure_channel(session: Session, channel: str, qos: Qos | None, update
     try:
         await _call(session, "PUT", route(channel), "id", {"qos": given})
     except AqueductError as error:
-        if update and error.code == "channel_exists":
-            await _call(session, "PATCH", f"{route(channel)}/qos", "cut", given)
-            return
-        # A node of release 0.3.0 compares only for a caller who may create the channel.
-        found = await read_instead(session, error, describe(f"{route(channel)}/qos"))
-        if not given.items() <= properties(found).items():
+        if not (update and error.code == "channel_exists"):
             raise
+        await _call(session, "PATCH", f"{route(channel)}/qos", "cut", given)
 
 
 async def ensure_proxy(
@@ -56,11 +52,7 @@ async def ensure_proxy(
     except AqueductError as error:
         differs = update and error.code == "proxy_exists"
         if not differs:
-            found = await read_instead(session, error, describe(path))
-            has_types = not types or set(types) == set(found["types"])
-            has_filter = not filter or filter == found["filter"]
-            if not (has_types and has_filter and qos.items() <= properties(found).items()):
-                raise
+            raise
     if differs and qos:
         await _call(session, "PATCH", f"{path}/qos", "cut", qos)
     # For a node, no types and no filter match any proxy.
@@ -72,17 +64,6 @@ async def ensure_proxy(
         await _call(session, "PUT", f"{path}/filter", "cut", {"filter": filter})
     elif update and filter == "" and (await session.call(describe(path)))["filter"]:
         await _call(session, "DELETE", f"{path}/filter", "cut", {})
-
-
-async def read_instead(session: Session, refusal: AqueductError, request: Request) -> Any:
-    """Reads what the caller had no right to create. Otherwise it raises `refusal`."""
-    if refusal.code == "not_allowed":
-        try:
-            return await session.call(request)
-        except AqueductError as error:
-            if error.status not in (403, 404):
-                raise
-    raise refusal
 
 
 def properties(report: Mapping[str, Any]) -> dict[str, Any]:
@@ -97,8 +78,6 @@ def describe(path: str) -> Request:
 
 def read_backlog(report: Mapping[str, Any]) -> Backlog:
     """The backlog in a proxy's report."""
-    if "backlog" not in report:  # the leader is of release 0.1.0
-        return Backlog(report["pending"] - report["in_flight"], report["in_flight"], 0)
     return Backlog(*(report["backlog"][name] for name in Backlog._fields))
 
 

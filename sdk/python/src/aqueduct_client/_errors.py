@@ -89,11 +89,6 @@ class Snooze(Exception):
         self.after = seconds(after)
 
 
-def is_unknown_field(error: AqueductError, name: str) -> bool:
-    """Whether a node of an older release has refused this field. Only the message tells."""
-    return f"unknown field `{name}`" in error.message
-
-
 def seconds(duration: float | timedelta) -> float:
     """A duration that a program has given, in seconds."""
     if isinstance(duration, timedelta):

@@ -12,15 +12,13 @@ from dataclasses import KW_ONLY, InitVar, dataclass, field
 from datetime import datetime, timedelta, timezone
 from enum import Enum
 from numbers import Number
-from typing import Any, ClassVar, Generic, TypedDict, TypeVar
+from typing import Any, TypedDict
 
 from typing_extensions import Unpack
 
 from . import _json, _mistakes, _telemetry
 from ._errors import seconds
 from ._rules import Interruption
-
-T = TypeVar("T")
 
 SOURCE = "aqueduct-client"
 JSON_TYPES = ("/json", "+json")
@@ -151,15 +149,6 @@ def accepted_by(
     return accepted
 
 
-class _AcceptedAt:
-    """Reads an event's time. Unlike a property, it lets a subclass have a field of that name."""
-
-    def __get__(self, event: object, _: object = None) -> datetime | None:
-        if event is None:  # `dataclass` would take an answer for the default of such a field
-            raise AttributeError("accepted_at")
-        return getattr(event, "_accepted_at", None)
-
-
 @dataclass(frozen=True)
 class Event:
     """An event of a channel."""
@@ -178,11 +167,13 @@ class Event:
     attributes: Mapping[str, Any]
     """All of its CloudEvents attributes."""
 
-    accepted_at = _AcceptedAt()
-    """When the cluster accepted it, in UTC. `None` from an older node, and after `replace`."""
+    @property
+    def accepted_at(self) -> datetime | None:
+        """When the cluster accepted it, in UTC. `None` after `dataclasses.replace`."""
+        return getattr(self, "_accepted_at", None)
 
     def __getstate__(self) -> dict[str, Any]:
-        return vars(self) | {"_accepted_at": getattr(self, "_accepted_at", None)}
+        return vars(self) | {"_accepted_at": self.accepted_at}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         for name, value in state.items():
@@ -260,18 +251,6 @@ class _UnsentOutbox(Outbox):
             )
 
 
-class _OfOutbox(Generic[T]):
-    """Reads from a delivery's outbox. Like `_AcceptedAt`, it leaves its name free for a field."""
-
-    def __init__(self, read: Callable[[Outbox], T]) -> None:
-        self._read = read
-
-    def __get__(self, delivery: object, _: object = None) -> T:
-        if delivery is None:
-            raise AttributeError("only an instance of Delivery has this attribute")
-        return self._read(vars(delivery)["_outbox"])
-
-
 class _NoBody(bytes):
     """The default of `Delivery.body`."""
 
@@ -293,13 +272,6 @@ class Delivery(Event):
     _: KW_ONLY
     # It is no field, so `asdict` and comparisons leave it out, while `replace` passes it on.
     _outbox: InitVar[Outbox | None] = None
-
-    cancelled = _OfOutbox(Outbox.cancelled)
-    """A `threading.Event` that is set when the handler should end. The job is then not acknowledged."""
-    interruption = _OfOutbox[Interruption | None](lambda outbox: outbox.interruption)
-    """Why `cancelled` is set: "cancelled", "lease_lost", "timeout" or "stop". Before, `None`."""
-    progress = _OfOutbox[Callable[[Any], None]](lambda outbox: outbox.progress)
-    """`progress(value)` stores a JSON value for `Queue.progress`. It never blocks."""
 
     # The fields have no defaults, so that a derived dataclass can add a field without one.
     def __init__(
@@ -337,23 +309,36 @@ class Delivery(Event):
         )
         Delivery.__post_init__(self, _outbox)
 
+    @property
+    def cancelled(self) -> threading.Event:
+        """Is set when the handler should end. The job is then not acknowledged."""
+        return self._box.cancelled()
+
+    @property
+    def interruption(self) -> Interruption | None:
+        """Why `cancelled` is set: "cancelled", "lease_lost", "timeout" or "stop". Before, `None`."""
+        return self._box.interruption
+
+    def progress(self, value: Any) -> None:
+        """Stores a JSON value for `Queue.progress`. It never blocks."""
+        self._box.progress(value)
+
     def publish(self, channel: str, data: Any, **options: Unpack[EventOptions]) -> None:
         """Adds an event that is accepted together with this job's acknowledgement, or not at all.
 
         It is sent after the handler has returned, so there is nothing to await.
         """
-        vars(self)["_outbox"].add(channel, NewEvent(data, **options))
+        self._box.add(channel, NewEvent(data, **options))
 
     @property
     def published(self) -> list[tuple[str, NewEvent]]:
         """The channel and the event of each call of `publish`, for the test of a handler."""
-        return list(vars(self)["_outbox"].events)
+        return list(self._box.events)
 
-    def __init_subclass__(cls, **options: Any) -> None:
-        super().__init_subclass__(**options)
-        # The `__post_init__` of a dataclass that was derived for 0.2.0 expects no argument.
-        if cls.__post_init__ is not Delivery.__post_init__:
-            cls.__annotations__["_outbox"] = ClassVar[None]
+    @property
+    def _box(self) -> Outbox:
+        outbox: Outbox = vars(self)["_outbox"]
+        return outbox
 
     def __post_init__(self, _outbox: Outbox | None = None) -> None:  # noqa: RUF033
         # A test's delivery has no client, so it takes any type that a `json_default` could.
@@ -491,7 +476,7 @@ def read_delivery(pulled: dict[str, Any], outbox: Outbox) -> Delivery:
     """An event of the answer to a pull."""
     fields = _fields(pulled)
     body = base64.b64decode(pulled["body_base64"])
-    # Without `data_format`, the event has its data already.
+    # Without `data_format`, as from `MemoryClient`, the event has its data already.
     match pulled.get("data_format"):
         case "json":
             fields["data"] = _json.loads(body.decode())

@@ -20,7 +20,6 @@ from ._results import JobName
 from ._stack_trace import stack_trace
 from ._telemetry import JobSpan, error_scope, is_in_use, report
 
-BACKOFF_MAX = 60
 # The API's limits.
 DELAY_MS_MAX = 604_800_000
 REASON_MAX = 1024
@@ -58,7 +57,6 @@ class Origin(Protocol):
     channel: str
     proxy: str
     results: str | None
-    has_delays: bool
     leases: Leases
 
     def settle(self, job: "Job", verdict: Verdict | None) -> None:
@@ -167,8 +165,4 @@ class Job:
         return self.failed(describe_error(error))._replace(stack_trace=trace)
 
     def failed(self, reason: str) -> Verdict:
-        # Without a delay of ours, an older leader applies the proxy's `redelivery_delay`.
-        backoff = min(2 ** min(self.delivery.delivery - 1, 16), BACKOFF_MAX)
-        return Verdict(
-            "nack", 0 if self.origin.has_delays else 1000 * backoff, reason, back_off=True
-        )
+        return Verdict("nack", reason=reason, back_off=True)

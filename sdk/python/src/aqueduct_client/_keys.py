@@ -15,8 +15,7 @@ def _path(channel: str, key: str) -> str:
 
 
 async def _page(session: Session, path: str) -> Any:
-    request = Request("GET", path, "version", feature="index of keys", since="0.6.0")
-    return await session.call(request)
+    return await session.call(Request("GET", path, "version"))
 
 
 async def version(session: Session, channel: str, key: str) -> int:

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from . import _json, _rules
-from ._errors import AqueductError, OutcomeUnknown, is_unknown_field
+from ._errors import AqueductError, OutcomeUnknown
 from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure, log
 from ._runtime import complete
 from ._session import STOP_CHECK, Pin, Request, Session, Unwanted
@@ -22,9 +22,6 @@ REQUESTS_MAX = 16
 # A renewal without an answer is followed by another after this time. After an outage, a new leader
 # waits only five seconds for one.
 RENEWAL_REPEAT = 1.0
-# The longest delay that a node of release 0.3.0 takes.
-OLDER_DELAY_MS_MAX = 3_600_000
-NEWER_FIELDS = {"nack": ("reason",), "touch": ("consumer",)}
 
 
 class Verdict(NamedTuple):
@@ -34,14 +31,12 @@ class Verdict(NamedTuple):
     delay_ms: int | None = None
     reason: str | None = None
     back_off: bool | None = None
-    """Whether the leader chooses the delay. One of release 0.3.0 takes `delay_ms`."""
+    """Whether the leader chooses the delay."""
     stack_trace: str | None = None
 
 
 ACK = Verdict("ack")
 RELEASE = Verdict("release")
-GIVE_BACK = Verdict("give_back")
-"""For a suspect: a snooze that costs no attempt at an older node either."""
 
 OnLoss = Callable[[_rules.Interruption], None]
 
@@ -228,10 +223,7 @@ class Leases:
                 if not tokens:
                     del self._decided[verdict]
                     return
-            if verdict == GIVE_BACK:
-                self._conclude(tokens, self._give_back(tokens))
-            else:
-                self._conclude(tokens, self._send(verdict.action, tokens, options))
+            self._conclude(tokens, self._send(verdict.action, tokens, options))
             self._on_settled()
 
     def _conclude(self, tokens: list[str], errors: dict[str, AqueductError]) -> None:
@@ -321,14 +313,9 @@ class Leases:
         else:
             log.warning("event %d has lost its lease, and may run twice: %s", seq, error)
 
-    def _warn_of_older(self, effect: str) -> None:
-        message = f"{effect}, because the node is of an older release"
-        self._session.nodes.warn({"message": message, "hint": "upgrade all nodes"})
-
     def _request(self, action: str, tokens: Sequence[str], options: dict[str, Any]) -> Request:
         body = _json.dumps({action: tokens, **options}).encode()
         request = Request("POST", self._path, "results", body, is_urgent=True)
-        request.newer_fields = NEWER_FIELDS.get(action, ())
         # A load balancer may pick a node that hangs several times before the lease ends.
         request.attempt_timeout = min(max(self.lease_ms / 8000, 0.5), ATTEMPT_TIMEOUT)
         return request
@@ -339,38 +326,13 @@ class Leases:
         stopping = None if stopped is None else time.monotonic() - max(stopped, self._last_verdict)
         return not _rules.repeats_settlement(stopping, self._session.nodes.timeout)
 
-    def _call_until_stopped(self, request: Request) -> Any:
-        return self.repeat(request, partial(self._session.attempt, request))
-
-    def _give_back(self, tokens: Sequence[str]) -> dict[str, AqueductError]:
-        request = self._request("snooze", tokens, {"delay_ms": round(1000 * _rules.GIVE_BACK)})
-        try:
-            return _errors("snooze", self._call_until_stopped(request)["results"])
-        except AqueductError as error:
-            if not is_unknown_field(error, "snooze"):
-                return dict.fromkeys(tokens, error)
-        # A release takes no delay, so the worker keeps the events for that time.
-        end = time.monotonic() + _rules.GIVE_BACK
-        while time.monotonic() < end and self._stopped_at() is None:
-            time.sleep(STOP_CHECK)
-        return self._send("release", tokens, {})
-
     def _send(
         self, action: str, tokens: Sequence[str], options: dict[str, Any]
     ) -> dict[str, AqueductError]:
         """Returns the errors by token."""
+        request = self._request(action, tokens, options)
         try:
-            answer = self._call_until_stopped(self._request(action, tokens, options))
+            answer = self.repeat(request, partial(self._session.attempt, request))
         except AqueductError as error:
-            for newer in ("back_off", "stack_trace"):
-                if newer in options and is_unknown_field(error, newer):
-                    older = {name: value for name, value in options.items() if name != newer}
-                    return self._send(action, tokens, older)
-            if action == "snooze" and is_unknown_field(error, "snooze"):
-                self._warn_of_older("a snooze counts as a failed attempt")
-                return self._send("nack", tokens, options | {"reason": "the handler has snoozed"})
-            if "delay_ms" in error.message and options.get("delay_ms", 0) > OLDER_DELAY_MS_MAX:
-                self._warn_of_older("a delay is cut to an hour")
-                return self._send(action, tokens, options | {"delay_ms": OLDER_DELAY_MS_MAX})
             return dict.fromkeys(tokens, error)
         return _errors(action, answer["results"])

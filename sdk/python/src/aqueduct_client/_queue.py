@@ -159,7 +159,7 @@ class AsyncQueue(_Calls):
         await self._client._run_worker(options)
 
     async def status(self, job: Accepted | str) -> JobStatus:
-        """What state the job is in. All nodes must be of release 0.6.0 or later.
+        """What state the job is in.
 
         Its `progress` and `result` are `None` without the right to read the channel of results.
         """

@@ -6,9 +6,9 @@ from datetime import timedelta
 from typing import Any, Literal
 
 from . import _json, _status
-from ._errors import AqueductError, JobFailed, is_unknown_field, seconds
+from ._errors import AqueductError, JobFailed, seconds
 from ._events import Accepted, identifier
-from ._results import Awaited, no_result
+from ._results import Awaited
 from ._rules import QUEUE_PROXY
 from ._session import Request, Session, proxy_route
 from ._status import Status
@@ -51,10 +51,6 @@ class Queued:
 
     async def status(self) -> JobStatus:
         found = await _status.ask(self._session, self._channel, QUEUE_PROXY, **self._name)
-        if found is None:
-            message = "a node is too old to tell the status of a job"
-            hint = "upgrade all nodes to 0.6.0 or later, and remove their protocol_version_max"
-            raise AqueductError("version_mismatch", message, hint)
         progress = found.progress.data if found.progress else None
         result = found.result.data if found.result else None
         return JobStatus(
@@ -65,12 +61,13 @@ class Queued:
         end = time.monotonic() + (0 if wait is None else seconds(wait))
         found = await self._ask(results, end - time.monotonic())
         if found is None:
-            left = end - time.monotonic()
-            return await self._awaited().result(results, left, is_only_proxy=True)
+            return await self._awaited().result(results, end - time.monotonic())
         if found.result:
             return found.result.data
         if found.phase == "succeeded":
-            raise no_result(found.id, results)
+            message = f"job {found.id!r} is done, but has no result in {results!r}"
+            hint = "it has expired, that channel was full, or the worker keeps no results"
+            raise AqueductError("not_found", message, hint)
         if found.phase in _status.ENDED:
             raise JobFailed(found.id, found.reason or found.phase)
         message = f"job {found.id!r} has no result in {results!r}: its phase is {found.phase}"
@@ -83,15 +80,16 @@ class Queued:
         return found.progress.data if found.progress else None
 
     async def cancel(self) -> Was:
-        try:
-            return await self._cancel(self._name)
-        except AqueductError as error:
-            is_older = error.code == "version_mismatch" or is_unknown_field(error, "seq")
-            if not (is_older and self._job.seq):
-                raise
-        # After a restore, the sequence may be another job's. But a duplicate may have another id.
-        older = {"seqs": [self._job.seq]} if self._job.duplicate else {"id": self._name["id"]}
-        return await self._cancel(older)
+        path = f"{proxy_route(self._channel, QUEUE_PROXY)}/jobs/cancel"
+        body = self._name
+        while True:
+            request = Request("POST", path, "jobs", _json.dumps(body).encode())
+            answer = await self._session.call(request)
+            states = [found["was"] for found in answer["jobs"]]
+            if states or answer.get("next") is None:
+                break
+            body = {**self._name, "from": answer["next"]}
+        return "running" if "running" in states else "waiting" if "waiting" in states else "ended"
 
     async def _ask(self, results: str, wait: float) -> Status | None:
         """`None` if the caller must read the channel of results itself."""
@@ -106,17 +104,3 @@ class Queued:
 
     def _awaited(self) -> Awaited:
         return Awaited(self._session, self._job, self._channel, QUEUE_PROXY)
-
-    async def _cancel(self, name: dict[str, Any]) -> Was:
-        path = f"{proxy_route(self._channel, QUEUE_PROXY)}/jobs/cancel"
-        body = name
-        while True:
-            request = Request("POST", path, "jobs", _json.dumps(body).encode())
-            request.feature = "cancellation of jobs"
-            request.since = "0.5.0"
-            answer = await self._session.call(request)
-            states = [found["was"] for found in answer["jobs"]]
-            if states or answer.get("next") is None:
-                break
-            body = {**name, "from": answer["next"]}
-        return "running" if "running" in states else "waiting" if "waiting" in states else "ended"

@@ -56,13 +56,6 @@ def failure_reason(data: object) -> str:
     return str(data.get("reason") if isinstance(data, dict) else data)
 
 
-def no_result(id: str, results: str) -> AqueductError:
-    """The error for a job that has succeeded without a stored result."""
-    message = f"job {id!r} is done, but has no result in {results!r}"
-    hint = "it has expired, that channel was full, or the worker keeps no results"
-    return AqueductError("not_found", message, hint)
-
-
 def channel_name(channel: str) -> str:
     """The text of a name that may be bytes, or the member of an enum."""
     return os.fsdecode(_json.plain(channel))
@@ -85,11 +78,6 @@ def _failure(report: Mapping[str, Any]) -> str | None:
     return reason
 
 
-def _is_acked(proxy: Mapping[str, Any]) -> bool:
-    state = proxy.get("replay_state") or proxy["state"]
-    return state == "acked" or proxy.get("cause") == "acked_or_filtered"
-
-
 async def final_failure(
     session: Session, job: JobName, proxy: str, is_unwanted: Callable[[], bool]
 ) -> str | None:
@@ -106,7 +94,7 @@ async def final_failure(
 
 
 class Awaited:
-    """Reads a job's result from its channel. A queue needs this only where it gets no status."""
+    """Reads a job's result from its channel. A queue does so if it may not ask for a status."""
 
     def __init__(
         self, session: Session, job: Accepted | str, channel: str | None, proxy: str | None
@@ -119,21 +107,16 @@ class Awaited:
         self._channel = channel or getattr(accepted, "_channel", None)
         self._proxy = proxy
         self._state = "give its `channel` to learn what has become of it"
-        self._is_acked = False
         # What the caller has named. A search by id may find an earlier job.
         self._named = (channel_name(self._channel) if self._channel else None, accepted.seq)
 
-    async def result(
-        self, results: str, wait: float | timedelta | None, *, is_only_proxy: bool = False
-    ) -> Any:
-        """With `is_only_proxy`, no result can come after this proxy's acknowledgement."""
+    async def result(self, results: str, wait: float | timedelta | None) -> Any:
         end = time.monotonic() + (0 if wait is None else seconds(wait))
         await self._find_original()
         reason = None
         ignored = None
         while True:
-            has_ended = reason is not None or (is_only_proxy and self._is_acked)
-            pause = 0 if has_ended else min(end - time.monotonic(), EXPLAIN_PAUSE)
+            pause = 0 if reason is not None else min(end - time.monotonic(), EXPLAIN_PAUSE)
             if event := await _subjects.last(self._session, results, self._id, pause, ignored):
                 if not _rules.counts_as_result(event.type, event.attributes.get(JOB), *self._named):
                     ignored = event.seq
@@ -144,11 +127,8 @@ class Awaited:
             # Only now, because another proxy's result may have come just before the explanation.
             if reason is not None:
                 raise JobFailed(self._id, reason)
-            if has_ended:
-                raise no_result(self._id, results)
             reason = await self._look_for_failure()
-            has_ended = reason is not None or (is_only_proxy and self._is_acked)
-            if not has_ended and time.monotonic() >= end:
+            if reason is None and time.monotonic() >= end:
                 raise TimeoutError(f"job {self._id!r} has no result in {results!r}: {self._state}")
 
     async def progress(self, results: str) -> Any:
@@ -176,7 +156,6 @@ class Awaited:
             return None
         self._seq = report["seq"]
         self._state = " ".join(of["reason"] for of in report["proxies"]) or "it has no proxy"
-        self._is_acked = any(map(_is_acked, report["proxies"]))
         return _failure(report)
 
     async def _ask(self, request: Request) -> Any:

@@ -9,8 +9,7 @@ from datetime import datetime
 from typing import Any
 
 from . import _json
-from ._admin import read_instead
-from ._errors import AqueductError, is_unknown_field, seconds
+from ._errors import AqueductError, seconds
 from ._events import SOURCE, EventOptions, NewEvent, encode
 from ._nodes import Cause, Failure
 from ._session import Request, Session, route
@@ -57,14 +56,23 @@ async def ensure_schedule(
         given["zone"] = str(_json.plain(given["zone"]))  # the text of a `ZoneInfo` is its name
     body = _json.dumps(given | {"event": _json.Text(event.decode())}).encode()
     try:
-        await session.call(Request("PUT", path, "schedule", body, feature="schedules"))
+        await session.call(Request("PUT", path, "schedule", body))
     except AqueductError as error:
-        if is_unknown_field(error, "deadline_ms"):
-            error.hint = "upgrade all nodes to 0.4.0 or later, or leave out `deadline`"
-        found = await read_instead(session, error, Request("GET", path, "schedule"))
+        found = await _read_instead(session, error, path)
         if differences := _differences(_json.loads(body.decode()), found):
             error.hint = f"the schedule exists, but differs in {', '.join(differences)}"
             raise
+
+
+async def _read_instead(session: Session, refusal: AqueductError, path: str) -> Any:
+    """Reads the schedule that the caller had no right to set. Otherwise it raises `refusal`."""
+    if refusal.code == "not_allowed":
+        try:
+            return await session.call(Request("GET", path, "schedule"))
+        except AqueductError as error:
+            if error.status not in (403, 404):
+                raise
+    raise refusal
 
 
 def _differences(given: dict[str, Any], found: dict[str, Any]) -> list[str]:
@@ -100,7 +108,7 @@ def _content(event: Mapping[str, Any]) -> dict[str, Any]:
 async def remove_schedule(session: Session, path: str) -> None:
     """Removes a schedule if it exists."""
     try:
-        await session.call(Request("DELETE", path, "schedule", feature="schedules"))
+        await session.call(Request("DELETE", path, "schedule"))
     except AqueductError as error:
         if error.code != "unknown_schedule":
             raise
@@ -108,7 +116,7 @@ async def remove_schedule(session: Session, path: str) -> None:
 
 async def schedules(session: Session, channel: str) -> list[Schedule]:
     """The schedules of a channel."""
-    request = Request("GET", f"{route(channel)}/schedules", "schedules", feature="schedules")
+    request = Request("GET", f"{route(channel)}/schedules", "schedules")
     return [_read(report) for report in (await session.call(request))["schedules"]]
 
 
@@ -123,14 +131,12 @@ def _read(report: Mapping[str, Any]) -> Schedule:
 
 async def switch(session: Session, path: str, action: str) -> None:
     """Pauses or resumes a schedule."""
-    await session.call(Request("POST", f"{path}/{action}", "schedule", feature="schedules"))
+    await session.call(Request("POST", f"{path}/{action}", "schedule"))
 
 
 async def run(session: Session, path: str) -> int:
     """Publishes a schedule's event now, and returns its sequence."""
-    request = Request(
-        "POST", f"{path}/run", "last_run_seq", feature="`run_schedule`", since="0.4.0"
-    )
+    request = Request("POST", f"{path}/run", "last_run_seq")
 
     async def attempt(deadline: float) -> int:
         try:

@@ -5,14 +5,14 @@ import math
 import ssl
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any, TypeVar
 from urllib.parse import quote
 
 from . import _json, _rules
 from ._connections import Exchange, Pool, Silence
-from ._errors import AqueductError, Closed, is_unknown_field
+from ._errors import AqueductError, Closed
 from ._http import NotHttp, Response
 from ._nodes import ATTEMPT_TIMEOUT, WRONG_PORT, Cause, Failure, Nodes, Retries, failure_of
 from ._runtime import Runtime
@@ -27,8 +27,6 @@ STOP_CHECK = 0.1
 MEMORY_PAUSE = 0.01
 # After so many answers of other nodes, the node of a `Pin` counts as gone.
 MISSES_MAX = 64
-# A node that has refused a field is sent none of the newer fields for this long.
-OLDER_FOR = 10.0
 
 
 def route(channel: str) -> str:
@@ -107,11 +105,6 @@ class Request:
     pin: Pin | None = None
     is_unwanted: Callable[[], bool] | None = None
     """Ends the request, unless its answer has begun."""
-    newer_fields: tuple[str, ...] = ()
-    """The fields of the body that a node of release 0.2.0 does not take."""
-    feature: str = ""
-    """What the request needs, if a node before the release `since` lacks its route."""
-    since: str = "0.3.0"
     was_unanswered: bool = False
     """Is set when an attempt was sent, and has neither succeeded nor been refused."""
 
@@ -124,7 +117,6 @@ class Session:
         self.runtime = runtime
         self.pool = Pool(nodes, runtime)
         self._outlasts_client = outlasts_client
-        self._older_until: dict[int, float] = {}
 
     async def call(self, request: Request) -> Any:
         """Returns the JSON answer, or the node and the `Exchange` of a stream."""
@@ -203,7 +195,7 @@ class Session:
 
     async def _ask(self, node: int, request: Request, deadline: float, header: str) -> Any:
         try:
-            answer = await self._negotiate(node, request, deadline, header)
+            answer = await self._exchange(node, request, deadline, header)
         except BaseException as error:
             if _rules.leaves_node(_ending(error)):
                 self.nodes.leave(node)
@@ -213,20 +205,6 @@ class Session:
             request.pin.failures = 0
             request.pin.instance = answer.get("instance", request.pin.instance)
         return answer
-
-    async def _negotiate(self, node: int, request: Request, deadline: float, header: str) -> Any:
-        """Sends the request, and to an older node without its newer fields."""
-        if not request.newer_fields or time.monotonic() > self._older_until.get(node, -math.inf):
-            try:
-                return await self._exchange(node, request, deadline, header)
-            except Failure as failure:
-                if not any(is_unknown_field(failure.error, name) for name in request.newer_fields):
-                    raise
-                self._older_until[node] = time.monotonic() + OLDER_FOR
-        fields = _json.loads(request.body.decode())
-        older = {name: value for name, value in fields.items() if name not in request.newer_fields}
-        request = replace(request, body=_json.dumps(older).encode())
-        return await self._exchange(node, request, deadline, header)
 
     async def _exchange(self, node: int, request: Request, deadline: float, header: str) -> Any:
         self.check(request.is_unwanted)
@@ -286,10 +264,6 @@ class Session:
         request.was_unanswered |= failure.cause is Cause.UNAVAILABLE
         if failure.error.code in ("wrong_instance", "not_found"):
             self.nodes.answered(silence)
-        if request.feature and failure.error.message.startswith("there is no route"):
-            message = f"{url} has no {request.feature}"
-            hint = f"upgrade all nodes to {request.since} or later"
-            failure.error = AqueductError("version_mismatch", message, hint, response.status)
         self.nodes.has_answered |= failure.error.code != "bad_answer"
         raise failure
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from . import _json, _mistakes
 from ._admin import describe, properties
-from ._errors import AqueductError, is_unknown_field
+from ._errors import AqueductError
 from ._events import EVENTS_MAX, Outbox, encode, encode_for, read_delivery
 from ._handlers import Routes
 from ._job import Job, describe_error
@@ -24,7 +24,7 @@ from ._reporter import Reporter
 from ._results import JobName, channel_name
 from ._rules import LAST_PULL_TIMEOUT, Interruption
 from ._runtime import Blocking, complete
-from ._session import JSON, OLDER_FOR, Pin, Request, Session, Unwanted, proxy_route
+from ._session import JSON, Pin, Request, Session, Unwanted, proxy_route
 from ._transactions import Step, Steps
 
 LEAVE_TIMEOUT = 2
@@ -84,7 +84,6 @@ class Source:
         self._adopt(qos)
         self._qos_read = time.monotonic()
         self._pin = Pin()
-        self._older_until = -math.inf
         # The tokens of jobs that never ran. They are released after the last pull, which would
         # otherwise take them again.
         self._unprocessed: list[str] = []
@@ -104,7 +103,6 @@ class Source:
         self._steps = Steps(worker.session, self.leases, worker.is_stopped, worker.on_error)
 
     def _adopt(self, qos: Mapping[str, Any]) -> None:
-        self.has_delays: bool = qos["redelivery_delay"] != "0"
         self._attempts: int = qos["max_deliveries"]
         self._lease_ms: int = min(qos["ack_wait"], LEASE_MS_MAX)
 
@@ -119,11 +117,6 @@ class Source:
     def close(self) -> None:
         self._steps.close()
         self.leases.close()
-
-    def keep_acks(self) -> None:
-        """Keeps further acks for the next pull, unless a node has just refused such a pull."""
-        if time.monotonic() > self._older_until:
-            self.leases.keep_acks()
 
     def pull(self, count: int, wait: float, call: Call, call_once: Call | None = None) -> None:
         """Adds up to `count` jobs to `held`. Kept acks go with `call_once`, which does not wait."""
@@ -177,10 +170,8 @@ class Source:
         """After a failure the acks go by themselves, so that what stops pulls cannot delay them."""
         answer = None
         try:
-            answer = call_once(request)
-        except Failure as failure:
-            if is_unknown_field(failure.error, "settle"):
-                self._older_until = time.monotonic() + OLDER_FOR
+            with suppress(Failure):
+                answer = call_once(request)
         finally:
             if answer is None:
                 self.leases.send_soon(ACK, acks)
@@ -203,7 +194,6 @@ class Source:
         body = _json.ENCODER.encode(options | more).encode()
         request = Request("POST", f"{self.path}/pull", "deliveries", body, wait=wait, pin=self._pin)
         request.headers = f"{JSON}Prefer: body-once\r\n"
-        request.newer_fields = ("id",)
         return request
 
     def _hold(self, deliveries: list[Any]) -> None:

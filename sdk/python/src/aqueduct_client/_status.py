@@ -6,7 +6,6 @@ from datetime import datetime
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
-from ._errors import AqueductError
 from ._events import Event, read_event, read_time
 from ._session import Request, Session, proxy_route
 
@@ -38,8 +37,8 @@ async def ask(
     subject: str | None = None,
     results: str | None = None,
     wait: float = 0.0,
-) -> Status | None:
-    """The status at the job's end, or after `wait` seconds. `None` if a node is too old.
+) -> Status:
+    """The status at the job's end, or after `wait` seconds.
 
     With `results`, the request is refused unless the caller may read that channel.
     """
@@ -50,15 +49,10 @@ async def ask(
     while True:
         left = max(min(end - time.monotonic(), WAIT_MAX, session.nodes.timeout / 4), 0)
         target = f"{path}?{query}&wait_ms={math.ceil(1000 * left)}"
-        request = Request("GET", target, "phase", wait=left, feature="status of jobs")
+        request = Request("GET", target, "phase", wait=left)
         # Callers that wait must not take the connections of those that publish their results.
         request.is_urgent = left > 0
-        try:
-            answer = await session.call(request)
-        except AqueductError as error:
-            if error.code != "version_mismatch":
-                raise
-            return None
+        answer = await session.call(request)
         if answer["phase"] in ENDED or time.monotonic() >= end:
             return _read(answer)
 

@@ -12,9 +12,8 @@ from ._events import Event, Gap, read_event
 from ._nodes import ATTEMPT_TIMEOUT, log
 from ._session import EVENT_STREAM, Request, Session
 
-# The interval of comments in an idle stream: what is asked for, and what a node before 0.3.0 does.
+# The interval at which a node sends comments in an idle stream.
 KEEP_ALIVE = 2
-KEEP_ALIVE_DEFAULT = 30
 RECONNECT_PAUSE = 0.2
 
 
@@ -35,7 +34,7 @@ class Stream:
         self._path = path
         self._query = urlencode([(name, _json.plain(value)) for name, value in selection])
         self._until = "" if until is None else str(position("until", until))
-        # Release 0.4.0 took `time:` without `until`, and its programs expect sequences in a gap.
+        # A start with `time:` and no end gets only gaps with sequences, and the node warns instead.
         self._takes_start_gap = bool(self._until) or not str(begin).lower().startswith("time:")
         # What `until` came to at the node. Unlike "now", it stays the same on the next connection.
         self._end = ""
@@ -97,20 +96,16 @@ class Stream:
         request = Request("GET", path, EVENT_STREAM, headers=headers)
         self._node, exchange = await session.call(request)
         self._exchange = exchange
-        self._end = exchange.response.headers.get("aqueduct-until", "")
-        if self._until and not self._end:
-            message = "the node does not know `until`, so the stream would never end"
-            raise AqueductError("version_mismatch", message, "upgrade all nodes to 0.5.0 or later")
+        self._end = exchange.response.headers.get("aqueduct-until", self._until)
         if (await session.call(describe))["id"] != self._channel_id:
             self.close()
 
     async def _read(self, session: Session, exchange: Exchange) -> None:
         response = exchange.response
-        interval = KEEP_ALIVE if "preference-applied" in response.headers else KEEP_ALIVE_DEFAULT
         while (end := response.body.rfind(b"\n")) < 0:
             if response.is_complete:
                 raise ConnectionResetError("the node has ended it")
-            await exchange.read(interval + session.nodes.silence_max(ATTEMPT_TIMEOUT))
+            await exchange.read(KEEP_ALIVE + session.nodes.silence_max(ATTEMPT_TIMEOUT))
         lines = response.body[:end].decode().split("\n")
         del response.body[: end + 1]
         # A node writes `data` as one line.

@@ -18,19 +18,15 @@ from ._session import Request, Session, route
 WAIT_MAX = 2.0
 
 
-class _Cancellation(NamedTuple):
+class Cancellation(NamedTuple):
+    """What `cancel` has found. It finds nothing if a failover made it repeat its request."""
+
     cancelled: int | None
     """The sequence of the event that was cancelled, or of the newest of several."""
     forgotten: int | None
     """The sequence of the event that is no longer the subject's last."""
     may_have_been_delivered: bool
     """Whether a consumer may have got the cancelled event all the same."""
-
-
-class Cancellation(_Cancellation):
-    """What `cancel` has found. It finds nothing if a failover made it repeat its request."""
-
-    # It is no item of the tuple, which released programs unpack into three.
     pending: tuple[int, ...] = ()
     """The sequences of the subject's events that are still pending."""
 
@@ -47,11 +43,14 @@ def _path(channel: str, subject: str) -> str:
 async def cancel(session: Session, channel: str, subject: str, pending: bool) -> Cancellation:
     """Cancels the subject's delayed event, and forgets its last one."""
     body = b'{"pending":true}' if pending else b""
-    request = Request("DELETE", _path(channel, subject), "cancelled", body, feature="subjects")
+    request = Request("DELETE", _path(channel, subject), "cancelled", body)
     answer = await session.call(request)
-    result = Cancellation(*(answer[name] for name in Cancellation._fields))
-    result.pending = tuple(answer.get("pending", ()))
-    return result
+    return Cancellation(
+        answer["cancelled"],
+        answer["forgotten"],
+        answer["may_have_been_delivered"],
+        tuple(answer.get("pending", ())),
+    )
 
 
 async def last(
@@ -63,7 +62,7 @@ async def last(
     while True:
         left = max(min(end - time.monotonic(), WAIT_MAX, session.nodes.timeout / 4), 0)
         query = urlencode({"wait_ms": math.ceil(1000 * left), "after": after or 0})
-        request = Request("GET", f"{path}?{query}", "event", wait=left, feature="subjects")
+        request = Request("GET", f"{path}?{query}", "event", wait=left)
         # Callers that wait must not take the connections of those that publish their results.
         request.is_urgent = left > 0
         try:
@@ -86,7 +85,7 @@ class Pages:
 
     async def next(self, session: Session) -> list[Event]:
         path = f"{self._path}&from={self._from}"
-        page = await session.call(Request("GET", path, "events", feature="subjects"))
+        page = await session.call(Request("GET", path, "events"))
         if damaged := page.get("unreadable"):
             message = f"event {damaged[0]} is damaged"
             raise AqueductError("storage_failed", message, "try again after its repair")

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from . import _rules
 from ._job import Job
-from ._leases import GIVE_BACK, Leases
+from ._leases import Leases, Verdict
 from ._nodes import log
 
 REMEMBERED_MAX = 1024
@@ -50,7 +50,7 @@ class Suspects:
 
     def _give_back(self, job: Job, awaited: int) -> None:
         leases = self.held.pop(job)
-        leases.settle(job.token, GIVE_BACK)
+        leases.settle(job.token, Verdict("snooze", round(1000 * _rules.GIVE_BACK)))
         seq = job.delivery.seq
         if (leases, seq) not in self._given_back:
             if len(self._given_back) == REMEMBERED_MAX:

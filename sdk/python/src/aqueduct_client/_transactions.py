@@ -48,7 +48,7 @@ def _request(id: str, acks: Iterable[Ack], events: Iterable[bytes]) -> Request:
     ]
     parts = (_json.dumps(id).encode(), _json.dumps(listed).encode(), b",".join(events))
     body = b'{"id":%s,"ack":%s,"publish":[%s]}' % parts
-    return Request("POST", "/v1/transactions", "accepted", body, feature="transactions")
+    return Request("POST", "/v1/transactions", "accepted", body)
 
 
 async def transact(

@@ -376,7 +376,7 @@ class Worker:
             self._keeping.leases.stop_keeping_acks()
         self._keeping = source
         if source:
-            source.keep_acks()
+            source.leases.keep_acks()
 
     def _release_held(self) -> None:
         for source in self._sources:

@@ -87,12 +87,10 @@ class Record:
     last_attempted_at: float | None = None
     finished_at: float | None = None
     attempts: int = 0
-    snoozes: int = 0
-    """The deliveries that were no attempts. A worker of release 0.4.0 counts with it."""
     workers: list[str] = field(default_factory=list)
     errors: list[list[str]] = field(default_factory=list)
     seq: int | None = None
-    """The sequence of the task's event. Only workers write it, and not those of release 0.4.0."""
+    """The sequence of the task's event. A record of `enqueue`, or of release 0.4.0, has none."""
     returned: list[Any] = field(default_factory=list)
     """A copy of the task's value, if there is one. It counts once the job is acknowledged."""
 
@@ -108,7 +106,7 @@ class Record:
 
     @classmethod
     def of_event(cls, event: Event) -> Record:
-        """A stored record, without the fields that a later release may add."""
+        """A stored record, without the fields that only other releases have."""
         names = event.data.keys() & {known.name for known in fields(cls)}
         return cls(**{name: event.data[name] for name in names})
 
@@ -142,12 +140,11 @@ class Record:
         self.workers = earlier.workers
         self.errors = earlier.errors
 
-    def start(self, delivery: int, worker: str) -> None:
+    def start(self, worker: str) -> None:
         self.status = "RUNNING"
         self.last_attempted_at = time.time()
         self.started_at = self.started_at or self.last_attempted_at
         self.attempts += 1
-        self.snoozes = max(delivery - self.attempts, 0)
         self.workers = [*self.workers, worker][-min(self.attempts, ATTEMPTS_KEPT) :]
 
     def keep(self, value: object) -> None:
@@ -158,7 +155,6 @@ class Record:
 
     def snooze(self) -> None:
         self.status = "READY"
-        self.snoozes += 1
         self.attempts -= 1
         self.workers.pop()
 

@@ -1,8 +1,7 @@
 """Stores the records of tasks, and joins them with the cluster's answer about each task."""
 
 import time
-from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 from .. import _status
 from .._client import Client
@@ -10,18 +9,25 @@ from .._errors import AqueductError, JobFailed, OutcomeUnknown
 from .._events import Event, NewEvent, encode
 from .._nodes import Cause, Failure
 from .._publisher import ONE
-from .._results import EXPLAIN_PAUSE, JOB
+from .._results import JOB
 from .._rules import RESULT, counts_as_result
 from .._runtime import complete
 from .._session import Request, route
 from ._options import PROXY, Options
-from ._queue import Ending, Queue
 from ._record import NotStored, Record, subject
 
 ID_MAX = 512
-GONE = Ending(None, "The task has left its queue without a result. It was purged, or has expired.")
+GONE = "The task has left its queue without a result. It was purged, or has expired."
 # The phases of a task that has ended. One that has a record, but is unknown, has left its queue.
 IS_ACKED = {"succeeded": True, "failed": False, "cancelled": False, "unknown": None}
+
+
+class Ending(NamedTuple):
+    """How a task has left its queue."""
+
+    is_acked: bool | None
+    """`None` if the cluster no longer knows."""
+    reason: str
 
 
 class Results:
@@ -80,7 +86,7 @@ class Results:
         while status and status.phase not in IS_ACKED and (left := end - time.monotonic()) > 0:
             status = self._ask(record, self._channel, min(left, _status.WAIT_MAX))
         if status is None:
-            return self._look_up_at_older_nodes(stored, max(end - time.monotonic(), 0))
+            return self._look_up_in_results(record, end)
         has_ended = status.phase in IS_ACKED
         if (wait or has_ended) and not (status.result and _has_returned(record)):
             record = self.read(id) or record
@@ -92,11 +98,11 @@ class Results:
             return None  # a worker of release 0.4.0 has written it, and its value has expired
         if record.finished_at is None and status.ended_at:
             record.finished_at = status.ended_at.timestamp()
-        ending = Ending(IS_ACKED[status.phase], status.reason or GONE.reason)
+        ending = Ending(IS_ACKED[status.phase], status.reason or GONE)
         return record, _conclude(record, status.result, ending)
 
     def _ask(self, record: Record, results: str | None, wait: float) -> _status.Status | None:
-        """The cluster's answer. `None` from older nodes, or without the queue or a right on it."""
+        """The cluster's answer. `None` without the queue or a right on it."""
         job = (self._options.channel(record.queue), PROXY, record.id)
         session = self._client._session()
         try:
@@ -106,55 +112,31 @@ class Results:
                 raise
             return None
 
-    def _look_up_at_older_nodes(self, stored: Event, wait: float) -> tuple[Record, Any] | None:
-        """Works out from the results and from `explain` what nodes before 0.6.0 do not say."""
-        end = time.monotonic() + wait
+    def _look_up_in_results(self, record: Record, end: float) -> tuple[Record, Any] | None:
+        """For a caller that gets no status. It learns only of an end that a worker has stored."""
         # The record does not decide the outcome, because its worker may have died or been replaced.
-        record = Record.of_event(stored)
-        id = record.id
-        outcome = self._outcome(record)
-        ending = None
+        outcome = self._outcome(record, 0)
         if outcome is None and record.status == "SUCCESSFUL":  # its value has just expired
             return None
-        while outcome is None:
-            ending = self._ending(record, stored.accepted_at)
-            left = end - time.monotonic()
-            if ending is None and left <= 0:
-                break
-            outcome = self._outcome(record, 0 if ending else min(left, EXPLAIN_PAUSE))
-            if ending:
-                break
-        is_current = outcome is not None and _has_returned(record)
-        if not is_current and (wait or outcome or ending):
-            record = self.read(id) or record
-        if outcome or ending:
-            return record, _conclude(record, outcome, ending)
-        if record.status == "SUCCESSFUL":  # a worker of release 0.4.0 has finished it just now
-            return self.look_up(id, 0)
+        waits = outcome is None and time.monotonic() < end
+        if waits:
+            outcome = self._outcome(record, end)
+        if (waits or outcome) and not (outcome and _has_returned(record)):
+            record = self.read(record.id) or record
+        if outcome:
+            return record, _conclude(record, outcome, None)
         if record.status == "RUNNING":  # its acknowledgement may never come
             record.finished_at = None
         return record, None
 
-    def _ending(self, record: Record, stored_at: datetime | None) -> Ending | None:
-        """How the task has left its queue, if it has. The record keeps the sequence that is found."""
-        queue = Queue(self._client, self._options.channel(record.queue))
-        try:
-            if record.seq is None and record.last_attempted_at is None and stored_at:
-                # The first record and the task were accepted in one transaction.
-                record.seq = queue.find_accepted(record.id, stored_at)
-            elif record.seq is None:
-                record.seq = queue.find_started(record.id)
-            return GONE if record.seq is None else queue.ending(record.seq)
-        except OutcomeUnknown:
-            raise
-        except AqueductError:  # such as a missing right; a result can still come
-            return None
-
-    def _outcome(self, record: Record, wait: float = 0) -> Event | None:
+    def _outcome(self, record: Record, end: float) -> Event | None:
+        """The task's result or failure, if it is stored by the time `end`."""
         job = (self._options.channel(record.queue), record.seq)
-        event = self._last(record.id, wait)
-        while event and not counts_as_result(event.type, event.attributes.get(JOB), *job):
-            event = self._last(record.id, wait, after=event.seq)
+        after = None
+        while event := self._last(record.id, max(end - time.monotonic(), 0), after):
+            if counts_as_result(event.type, event.attributes.get(JOB), *job):
+                break
+            after = event.seq
         return event
 
     def _last(self, subject: str, wait: float = 0, after: int | None = None) -> Event | None:

@@ -196,7 +196,7 @@ class Worker:
         # Only a record that is up to date can tell the runs from the other failed deliveries.
         if earlier is None:
             record.attempts = failures
-        record.start(delivery.delivery, self._id)
+        record.start(self._id)
         if not self._store(record, delivery):
             record.attempts = max(record.attempts, failures + 1)
         return failures
