@@ -4,10 +4,6 @@
 
 use aqueduct::unstable::planted::{Bug, Shows};
 
-// A released path that `scripts/exports` cannot check, because it exists only with this feature.
-#[cfg(feature = "planted-bugs")]
-const _: fn(Option<Bug>) = aqueduct::planted::plant;
-
 fn main() {
     for bug in Bug::ALL {
         let shows = match bug.shows() {

@@ -7,17 +7,13 @@
 //! `docs/internals/compatibility.md` says what later releases keep, and `docs/internals/architecture.md` describes the
 //! internal crates.
 
-#[doc(hidden)]
-pub use aqueduct_cli as cli;
 pub use aqueduct_client::{client, transport, types, wire};
 #[doc(inline)]
 pub use aqueduct_server::node;
-#[doc(hidden)]
-pub use aqueduct_server::released::*;
 
 /// What the simulation and the tests use of the internal crates. It may change in any release.
 #[doc(hidden)]
 pub mod unstable {
-    pub use aqueduct_cli::unstable as local;
+    pub use aqueduct_cli as cli;
     pub use aqueduct_server::unstable::*;
 }

@@ -1,4 +1,4 @@
-//! The `aqueduct` program: see [`aqueduct::cli`].
+//! The `aqueduct` program: the crate `aqueduct-cli` has its commands.
 
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ fn main() -> ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     heap::tune();
     aqueduct::unstable::version::set_commit(commit());
-    aqueduct::cli::run(std::env::args_os())
+    aqueduct::unstable::cli::run(std::env::args_os())
 }
 
 /// The commit that the builder names, or that of the cargo package or the checkout. Only this file is

@@ -139,10 +139,10 @@ proptest! {
         std::fs::write(file.path(), &text).unwrap();
         let flags: Vec<_> = keys.iter().zip(&values).map(|(k, v)| (k.as_str(), v.clone())).collect();
         let held = peak(|| {
-            if let Ok(loaded) = config::load(Some(file.path()), [], &[]) {
-                config::check(&loaded.config);
+            if let Ok(loaded) = config::load_settings(Some(file.path()), [], &[]) {
+                config::check_settings(&loaded.settings);
             }
-            config::load(None, [], &flags).is_ok()
+            config::load_settings(None, [], &flags).is_ok()
         });
         prop_assert!(held <= 1 << 20, "{held} bytes for {} of text", text.len());
     }

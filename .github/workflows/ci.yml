@@ -17,7 +17,7 @@ jobs:
   gate:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
-    # .ci/run installs Debian's packages as root. The toolchain is one whose rustdoc JSON scripts/exports reads.
+    # .ci/run installs Debian's packages as root.
     container:
       image: rust:1.95-bookworm
       # As root, the tests make network namespaces and tun devices, and mount file systems. They fail where

@@ -8,7 +8,6 @@ mod archive;
 mod bench;
 mod bridge;
 mod clusters;
-mod compat;
 mod cron;
 mod dead;
 mod definitions;
@@ -33,7 +32,6 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use serde::Serialize;
 
-pub use self::compat::Letters;
 pub(crate) use self::{
     agent::*, archive::*, bench::*, cron::*, dead::*, definitions::*, events::*, filter::*,
     hosts::*, jobs::*, keys::*, node::*, quotas::*, receive::*, shell::*, subjects::*, users::*,

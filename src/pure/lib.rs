@@ -7,8 +7,6 @@
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
 pub mod clock;
-#[doc(hidden)]
-pub mod compat;
 pub mod dispatch;
 pub mod fairness;
 pub mod filter;

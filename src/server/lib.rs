@@ -1,10 +1,9 @@
 //! The server of Aqueduct: storage, consensus, sessions, adapters, and the [`node`] that runs them.
 //!
 //! This crate is internal and may change in any release. Programs depend on `aqueduct`, which
-//! re-exports what later releases keep.
+//! re-exports what is public.
 
 mod adapters;
-mod compat;
 mod core;
 pub mod node;
 mod operations;
@@ -13,6 +12,3 @@ mod support;
 pub mod unstable;
 
 use aqueduct_client::{client, transport, types, wire};
-
-#[doc(hidden)]
-pub use self::compat::paths as released;

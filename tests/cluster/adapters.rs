@@ -6,8 +6,8 @@ mod switching;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
-use aqueduct::cli::local::LocalCluster;
 use aqueduct::types::limits::SESSION_STALL_MS;
+use aqueduct::unstable::cli::local::LocalCluster;
 use serde_json::{Value, json};
 use tokio::process::Command;
 

@@ -105,7 +105,8 @@ async fn a_dead_connection_is_replaced_by_a_client_that_waits_for_ever() {
     let id = cluster.kill_leader().await;
     cluster.restart(id).await;
     let name = Name::new("orders").expect("a name");
-    let created = tokio::time::timeout(SOON, admin.create_channel(&name, &[])).await;
+    let created =
+        tokio::time::timeout(SOON, admin.create_channel_with(&name, &Default::default())).await;
     created.expect("an answer in time").expect("the change is sent on a new connection");
 }
 

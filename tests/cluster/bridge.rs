@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use aqueduct::cli::forwarder::Forwarder;
 use aqueduct::client::{Client, Options, PublishOptions, Publisher};
 use aqueduct::types::{Event, Name};
+use aqueduct::unstable::cli::forwarder::Forwarder;
 use base64::prelude::*;
 use serde_json::Value;
 

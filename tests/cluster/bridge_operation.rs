@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use aqueduct::cli::forwarder::Forwarder;
+use aqueduct::unstable::cli::forwarder::Forwarder;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};

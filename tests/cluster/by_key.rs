@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aqueduct::client::{Client, Options, SubscribeOptions, Subscriber};
-use aqueduct::types::{Name, Property, Qos, Start};
+use aqueduct::types::{Name, Qos, QosKey, Start};
 
 use crate::support::{Cluster, SOON};
 
@@ -14,7 +14,7 @@ async fn consumer(cluster: &Cluster, client: &str) -> (Client, Subscriber) {
     let client = Options::new(cluster.local.servers()).name(client);
     let client = Client::connect(client).await.expect("connect");
     let options = SubscribeOptions {
-        qos: Qos::from([(Property::OrderByKey, 1)]),
+        qos: Qos::from([(QosKey::ORDER_BY_KEY, 1)]),
         from: Start::All,
         ..SubscribeOptions::durable(Name::new("w").expect("a name"))
     };

@@ -138,8 +138,7 @@ async fn the_go_module_passes_its_linters_and_tests_and_serves_programs_outside_
         return;
     }
     let script = r#"
-        mkdir released guide
-        cp "$ROOT"/tests/release/sdk/*.go released
+        mkdir guide
         awk '/^```/ { file = $0 == "```go" ? "guide/" ++n ".go" : ""; next } file { print > file }' \
             "$ROOT"/docs/guides/go.md
         gofmt -l . "$ROOT"/sdk/go | diff /dev/null -
@@ -175,37 +174,4 @@ fn the_typescript_sources_pass_eslint() {
     let script =
         r#"mkdir examples && cp "$ROOT"/examples/javascript/*.js examples && npm run lint"#;
     shell(&installed.with_file_name("build"), &[], script);
-}
-
-#[test]
-fn a_program_for_the_released_python_package_passes_mypy() {
-    let Some(mypy) = tools::python_program("mypy") else { return };
-    let script = r#"
-        released=../../tests/release/sdk
-        "$BIN/ruff" check --no-cache --config pyproject.toml $released
-        "$BIN/ruff" format --no-cache --config pyproject.toml --check $released
-        MYPYPATH=src "$BIN/mypy" --cache-dir /dev/null --disallow-any-unimported $released/*.py"#;
-    shell(&source("sdk/python"), &[("BIN", mypy.parent().unwrap_or(Path::new("")))], script);
-}
-
-#[test]
-fn a_project_for_the_released_django_backend_runs_its_task() {
-    let Some((python, path)) = tools::python_program("python").zip(packages::python()) else {
-        return;
-    };
-    let variables = [("PYTHON", python.as_path()), ("PYTHONPATH", path)];
-    let script = r#"for project in django_*.py; do "$PYTHON" -S -B "$project"; done"#;
-    shell(&source("tests/release/sdk"), &variables, script);
-}
-
-#[test]
-fn a_program_for_the_released_typescript_package_compiles() {
-    let Some(installed) = packages::typescript() else { return };
-    let script = r#"
-        mkdir released && cp "$ROOT"/tests/release/sdk/*.ts released
-        tools=../build/node_modules
-        $tools/.bin/tsc --noEmit --strict --target es2022 --module nodenext \
-            --typeRoots $tools/@types --types node released/*.ts
-        $tools/.bin/eslint --config ../build/eslint.config.js released"#;
-    shell(installed, &[], script);
 }

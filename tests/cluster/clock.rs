@@ -5,7 +5,7 @@
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use aqueduct::cli::local::LocalCluster;
+use aqueduct::unstable::cli::local::LocalCluster;
 use serde_json::Value;
 use tokio::process::Command;
 

@@ -11,7 +11,7 @@ use crate::support::{Cluster, binary, both, cluster, json_lines, tls_cluster};
 
 /// A command that sends a signal to the node of the drill's variables.
 fn signal(cluster: &Cluster, name: &str) -> String {
-    let arm = |node: &aqueduct::cli::local::LocalNode| {
+    let arm = |node: &aqueduct::unstable::cli::local::LocalNode| {
         let ready = &node.ready;
         format!("'{} 127.0.0.1 {}') kill -{name} {};;", ready.node_id, ready.client_addr, ready.pid)
     };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aqueduct::client::{Client, DeliveryToken, Options, SubscribeOptions, Subscriber, Verdict};
 use aqueduct::types::limits::SESSION_STALL_MS;
-use aqueduct::types::{Code, Lease, Name, Property, Qos, Start, Tenure};
+use aqueduct::types::{Code, Lease, Name, Qos, QosKey, Start, Tenure};
 use serde_json::{Value, json};
 
 use crate::support::{Cluster, SOON};
@@ -18,7 +18,7 @@ async fn client(cluster: &Cluster, name: &str) -> Client {
 /// Consumes from the exclusive proxy `w`.
 async fn consumer(client: &Client) -> Subscriber {
     let options = SubscribeOptions {
-        qos: Qos::from([(Property::ExclusiveConsumer, 1)]),
+        qos: Qos::from([(QosKey::EXCLUSIVE_CONSUMER, 1)]),
         from: Start::All,
         ..SubscribeOptions::durable(Name::new("w").expect("a name"))
     };

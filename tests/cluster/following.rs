@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use aqueduct::cli::forwarder::Forwarder;
 use aqueduct::client::{
     AdminClient, AdminError, AdminOptions, Client, ConnectionEvent, LaneChoice, Options,
 };
 use aqueduct::transport::Network;
 use aqueduct::types::{Event, Name};
+use aqueduct::unstable::cli::forwarder::Forwarder;
 use aqueduct::unstable::client::KnownMembers;
 use aqueduct::unstable::env::TokioRuntime;
 use aqueduct::wire::PROTOCOL_VERSION;

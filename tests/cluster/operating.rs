@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use aqueduct::cli::local::{LocalCluster, LocalNode};
 use aqueduct::client::admin::{DialError, dial_admin};
 use aqueduct::client::{AdminClient, AdminOptions, Client, Options, PublishOptions};
 use aqueduct::transport::TcpNet;
 use aqueduct::types::{BridgeSpec, Code, Event, Name, NodeId, Rejection};
+use aqueduct::unstable::cli::local::{LocalCluster, LocalNode};
 use aqueduct::wire::{Hello, Service};
 use rustix::process::Signal;
 use serde_json::Value;

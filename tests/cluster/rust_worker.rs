@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aqueduct::cli::forwarder::Forwarder;
 use aqueduct::client::{
     AdminClient, AdminOptions, Client, Interruption, Job, JobError, LaneChoice, Options,
     PublishError, SubscribeOptions,
 };
 use aqueduct::types::{Code, Event, Name, Start};
+use aqueduct::unstable::cli::forwarder::Forwarder;
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -294,7 +294,7 @@ async fn a_publisher_for_each_event_leaves_few_lanes_and_survives_the_loss_of_th
     let (client, name) = (connect(&cluster).await, Name::new("orders").unwrap());
     let admin = AdminClient::new(AdminOptions::new(cluster.local.servers()));
     for _ in 0..2 {
-        admin.create_channel(&name, &[]).await.unwrap();
+        admin.create_channel_with(&name, &Default::default()).await.unwrap();
         for seq in 1..=100 {
             let publisher = client.publisher(name.clone(), LaneChoice::Fresh).await.unwrap();
             let ack = publisher.clone().publish(&Event::of_body("x")).await.unwrap();

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
-use aqueduct::cli::local::LocalCluster;
 use aqueduct::client::{AdminClient, AdminOptions};
 use aqueduct::types::Name;
-use aqueduct::unstable::local::set_worker_threads;
+use aqueduct::unstable::cli::local::LocalCluster;
+use aqueduct::unstable::cli::unstable::set_worker_threads;
 use serde_json::Value;
 use tokio::process::Command;
 use tokio::task::JoinHandle;

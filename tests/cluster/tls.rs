@@ -155,9 +155,10 @@ async fn a_bridge_verifies_its_peer_and_needs_no_port_at_home() {
     let config = here.path("there.toml");
     std::fs::write(&config, issue(&here.path("there"), 90)).unwrap();
     let flags = ["--config", config.to_str().unwrap()];
-    let there = aqueduct::cli::local::LocalCluster::start(binary(), &here.path("t"), 1, &flags)
-        .await
-        .unwrap();
+    let there =
+        aqueduct::unstable::cli::local::LocalCluster::start(binary(), &here.path("t"), 1, &flags)
+            .await
+            .unwrap();
     let to = format!("tls://{}", there.servers()[0]);
     here.lines(&["bridge", "add", "hq", "--to", &to, "--import", "default"]).await;
     let names_the_setting =

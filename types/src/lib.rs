@@ -16,7 +16,6 @@ mod backoff;
 mod bridge;
 mod bridge_update;
 mod cloud_event;
-mod compat;
 mod dedup_key;
 mod delay;
 mod effective_qos;
@@ -85,8 +84,8 @@ pub use name::{Name, NameError};
 pub use order_key::OrderKey;
 pub use outcome::{Counts, Outcome};
 pub use qos::{
-    Definition, Domain, Level, Property, PropertyValue, PropertyValues, Qos, QosChange, QosError,
-    QosKey, QosSetting, QosSource, QosValues, SettingError, Spec,
+    Definition, Domain, Level, Property, PropertyValue, PropertyValues, Qos, QosChange, QosKey,
+    QosSetting, QosSource, QosValues, SettingError,
 };
 pub use quota::{QuotaResource, QuotaSpec, QuotaUsage};
 pub use ranges::{SeqRange, SeqRanges};
@@ -116,5 +115,3 @@ pub mod unstable {
     pub use crate::qos::key::FOREVER;
     pub use crate::subject::read_subject;
 }
-
-pub use compat::*;

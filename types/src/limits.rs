@@ -478,9 +478,5 @@ pub const EVICTION_BYTES: usize = 4 << 20;
 /// the log.
 pub const SPILL_BYTES_MAX: u64 = 256 << 20;
 
-mod compat;
-#[doc(hidden)]
-pub use compat::*;
-
 /// The most bytes of a failure's stack trace. A longer one is cut.
 pub const STACK_TRACE_BYTES_MAX: usize = 4096;

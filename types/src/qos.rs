@@ -5,7 +5,6 @@
 //! [`QosKey::definition`] is the only source of names, ranges, defaults and levels. A test compares
 //! docs/reference/properties.md with it.
 
-mod compat;
 mod encoding;
 mod entry;
 mod error;
@@ -19,7 +18,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::compat::{QosError, Spec};
 pub use self::entry::QosEntry;
 pub use self::error::SettingError;
 pub use self::property::{Property, QosChange};
@@ -200,6 +198,11 @@ impl Qos {
         self.numbers.iter().map(|(key, value)| (*key, *value))
     }
 
+    /// Sets one property, or unsets it with `None`. See [`Qos::apply`].
+    pub fn set(&mut self, key: QosKey, value: Option<i64>) {
+        self.apply(&[(key, value)]);
+    }
+
     /// Sets each property, or unsets it with `None`. [`Qos::errors`] validates the values. A change of
     /// `rate_limit` unsets the `rate_limit_period` of earlier calls.
     pub fn apply(&mut self, settings: &[QosSetting]) {
@@ -252,6 +255,12 @@ impl Qos {
     }
 }
 
+impl<const N: usize> From<[(QosKey, i64); N]> for Qos {
+    fn from(values: [(QosKey, i64); N]) -> Qos {
+        values.into_iter().map(|(key, value)| (key, Some(value))).collect()
+    }
+}
+
 /// Applies the settings in order to an empty set.
 impl FromIterator<QosSetting> for Qos {
     fn from_iter<I: IntoIterator<Item = QosSetting>>(settings: I) -> Qos {
@@ -268,12 +277,13 @@ mod tests {
 
     #[test]
     fn the_table_is_in_the_order_of_numbers_and_its_defaults_are_allowed() {
-        for (number, spec) in Property::all().iter().enumerate() {
-            assert_eq!(spec.property as usize, number);
-            assert!(spec.domain.holds(spec.default), "{}", spec.name);
-            assert_eq!(spec.omg.parse(), Ok(spec.property));
-            assert_eq!(spec.name.parse(), Ok(spec.property));
-            assert_eq!(format!("{:?}", spec.property), spec.omg);
+        for key in QosKey::all() {
+            let Definition { name, omg, domain, default, .. } = key.definition();
+            assert!(domain.holds(default), "{name}");
+            assert_eq!((omg.parse(), name.parse()), (Ok(key), Ok(key)));
+            if let Some(property) = key.property() {
+                assert_eq!((format!("{property:?}").as_str(), property.into()), (omg, key));
+            }
         }
     }
 
@@ -282,27 +292,27 @@ mod tests {
         let mut levels = [Qos::default(), Qos::default(), Qos::default()];
         let order = |[proxy, admin, channel]: &[Qos; 3]| ProxyQos::new(proxy, admin, channel).order;
         assert_eq!(order(&levels), Order::Fifo);
-        levels[2].set(Property::OrderPolicy, Some(2));
+        levels[2].set(QosKey::ORDER_POLICY, Some(2));
         assert_eq!(order(&levels), Order::Priority);
-        levels[0].set(Property::OrderPolicy, Some(3));
+        levels[0].set(QosKey::ORDER_POLICY, Some(3));
         assert_eq!(order(&levels), Order::Deadline);
-        levels[0].set(Property::OrderPolicy, None);
-        levels[1].set(Property::OrderPolicy, Some(0));
+        levels[0].set(QosKey::ORDER_POLICY, None);
+        levels[1].set(QosKey::ORDER_POLICY, Some(0));
         assert_eq!(order(&levels), Order::Fifo);
     }
 
     #[test]
     fn what_is_wrong_is_said_with_what_would_be_right() {
-        let said = |property, value| Qos::parse(property, value).unwrap_err().to_string();
-        let words = said(Property::OrderPolicy, "random");
+        let said = |key: QosKey, value| key.parse_value(value).unwrap_err().to_string();
+        let words = said(QosKey::ORDER_POLICY, "random");
         assert!(words.contains("bad_value") && words.contains("any, fifo, priority, deadline"));
-        assert!(said(Property::Priority, "40000").contains("-32767 to 32767"));
-        assert!("Colour".parse::<Property>().unwrap_err().to_string().contains("bad_property"));
+        assert!(said(QosKey::PRIORITY, "40000").contains("-32767 to 32767"));
+        assert!("Colour".parse::<QosKey>().unwrap_err().to_string().contains("bad_property"));
         let mut qos = Qos::default();
-        qos.set(Property::MaxQueueLength, Some(5));
-        qos.set(Property::PacingInterval, Some(-1));
-        qos.set(Property::StopTimeSupported, Some(2));
-        let said: Vec<String> = qos.check(Level::Proxy).iter().map(ToString::to_string).collect();
+        qos.set(QosKey::MAX_QUEUE_LENGTH, Some(5));
+        qos.set(QosKey::PACING_INTERVAL, Some(-1));
+        qos.set(QosKey::STOP_TIME_SUPPORTED, Some(2));
+        let said: Vec<String> = qos.errors(Level::Proxy).iter().map(ToString::to_string).collect();
         assert!(said[0].contains("stop_time_supported cannot be '2'"), "{said:?}");
         assert!(said[1].contains("pacing_interval") && said[1].contains("bad_value"), "{said:?}");
         assert!(said[2].contains("unavailable_property") && said[2].contains("a channel"));
@@ -311,9 +321,9 @@ mod tests {
     #[test]
     fn json_has_names_and_words_and_the_log_has_numbers() {
         let mut qos = Qos::default();
-        qos.set(Property::OrderPolicy, Some(2));
-        qos.set(Property::RejectNewEvents, Some(0));
-        qos.set(Property::Priority, Some(-3));
+        qos.set(QosKey::ORDER_POLICY, Some(2));
+        qos.set(QosKey::REJECT_NEW_EVENTS, Some(0));
+        qos.set(QosKey::PRIORITY, Some(-3));
         let json = serde_json::to_string(&qos).unwrap();
         assert_eq!(json, r#"{"priority":-3,"order_policy":"priority","reject_new_events":false}"#);
         assert_eq!(serde_json::from_str::<Qos>(&json).unwrap(), qos);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aqueduct::client::{
     Client, Delivery, LeaseTerms, Puller, Settler, SubscribeOptions, Subscriber,
 };
-use aqueduct::types::{Property, Qos, Rejection, Start, Subscription};
+use aqueduct::types::{Qos, QosKey, Rejection, Start, Subscription};
 
 use super::operator::changes;
 use super::supplier::valid;
@@ -47,9 +47,9 @@ impl Attachment {
     ) -> Result<Attachment, Rejection> {
         // The operator never changes these properties.
         qos.change(&[
-            (Property::AckWait, Some(spec.ack_wait_ms as i64)),
-            (Property::MaxDeliveries, Some(spec.max_deliveries.into())),
-            (Property::MaxInFlight, Some(spec.max_in_flight.into())),
+            (QosKey::ACK_WAIT, Some(spec.ack_wait_ms as i64)),
+            (QosKey::MAX_DELIVERIES, Some(spec.max_deliveries.into())),
+            (QosKey::MAX_IN_FLIGHT, Some(spec.max_in_flight.into())),
         ]);
         let options = SubscribeOptions {
             // The channel is empty then, so this means: whatever will be published.

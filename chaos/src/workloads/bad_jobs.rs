@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use aqueduct::client::{AdminClient, Client, LeaseTerms, PublishOptions, Puller, SubscribeOptions};
 use aqueduct::transport::Network;
-use aqueduct::types::{Event, JobPage, JobQuery, Name, Property, ProxyCondition, Qos, Start};
+use aqueduct::types::{Event, JobPage, JobQuery, Name, ProxyCondition, Qos, QosKey, Start};
 use aqueduct::unstable::env::TokioRuntime;
 
 use super::actor::LoadPhase;
@@ -56,7 +56,7 @@ pub async fn prepare(actor: &Actor, admin: &Admin) -> Result<()> {
 
 async fn attach(client: &Client, kind: &str, max_deliveries: i64) -> Result<Puller> {
     // No fault lasts as long as a lease.
-    let qos = Qos::from([(Property::AckWait, 30_000), (Property::MaxDeliveries, max_deliveries)]);
+    let qos = Qos::from([(QosKey::ACK_WAIT, 30_000), (QosKey::MAX_DELIVERIES, max_deliveries)]);
     let options = SubscribeOptions { qos, ..SubscribeOptions::durable(Name::new(kind)?) };
     Ok(client.puller(Name::new(kind)?, options).await?)
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aqueduct::client::{AdminClient, AdminOptions};
-use aqueduct::node::{ByteSize, Config, NodeError, run_until};
+use aqueduct::node::{ByteSize, Config, NodeError, Server};
 use aqueduct::transport::TcpNet;
 use aqueduct::unstable::env::{TokioRuntime, WatchSender, watch};
 use parking_lot::Mutex;
@@ -97,7 +97,7 @@ impl Node {
         };
         let (stop, stopping) = watch(false);
         let ended = tokio::spawn(async move {
-            let ended = run_until(config, stopping, |_| ()).await;
+            let ended = Server::new(config.into())?.run_until(stopping, |_| ()).await;
             ended.inspect_err(|error| eprintln!("the node ended: {error}"))
         });
         Node { stop, ended }

@@ -58,7 +58,6 @@
 pub mod admin;
 #[allow(clippy::module_inception)]
 mod client;
-mod compat;
 #[doc(hidden)]
 pub mod conversation;
 mod driver;
@@ -122,4 +121,3 @@ pub use crate::wire::Delivery;
 pub use crate::wire::{ExpiredOnArrival, LeaseTerms};
 
 // Former names, kept for compatibility.
-pub use compat::*;

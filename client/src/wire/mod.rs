@@ -28,7 +28,6 @@ mod agent;
 mod block;
 mod client;
 mod codec;
-mod compat;
 mod deliver;
 mod failures;
 pub(crate) mod handshake;
@@ -66,5 +65,3 @@ pub use server::{
     Poll, Pong, PublishAck, PullDone, ServerMessage, SettleConfirmed,
 };
 pub use transact::{Transact, TransactIf, Transacted};
-
-pub use compat::*;

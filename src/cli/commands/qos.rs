@@ -206,7 +206,7 @@ pub fn brief(qos: &types::Qos) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{OnFilterError, Property};
+    use crate::types::{OnFilterError, QosKey};
 
     #[test]
     fn an_inherited_rate_is_shown_with_its_period() {
@@ -219,8 +219,8 @@ mod tests {
     fn what_is_set_is_told_in_a_line() {
         let mut qos = types::Qos::default();
         assert_eq!(brief(&qos), "-");
-        qos.set(Property::OrderPolicy, Some(2));
-        qos.set(Property::RejectNewEvents, Some(0));
+        qos.set(QosKey::ORDER_POLICY, Some(2));
+        qos.set(QosKey::REJECT_NEW_EVENTS, Some(0));
         assert_eq!(brief(&qos), "order_policy=priority reject_new_events=false");
         qos.apply(&[OnFilterError::Deliver.setting()]);
         assert!(brief(&qos).ends_with("=false on_filter_error=deliver"));

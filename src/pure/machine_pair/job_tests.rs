@@ -12,8 +12,8 @@ use crate::machine::tests::subjects::{
 use crate::machine::{Command, Machine, ReplayTo, Settle, SettlePart};
 use crate::machine_pair::MachinePair;
 use crate::types::{
-    ConsumerIdentity, Direction, JobPage, JobQuery, JobState, Property, ProxyCondition, Qos,
-    QosKey, Seq, SeqRanges, Subscription, Tenure, Timestamp, limits,
+    ConsumerIdentity, Direction, JobPage, JobQuery, JobState, ProxyCondition, Qos, QosKey, Seq,
+    SeqRanges, Subscription, Tenure, Timestamp, limits,
 };
 
 const PULLER: ConsumerKey = ConsumerKey(1);
@@ -34,9 +34,9 @@ impl Leader {
     fn new(events: u64, max_deliveries: i64, is_ordered: bool) -> Leader {
         let mut world = world_with(&[
             KEEP_LATEST,
-            (Property::AckWait.into(), LEASE_MS as i64),
-            (Property::MaxInFlight.into(), 10_000),
-            (Property::MaxDeliveries.into(), max_deliveries),
+            (QosKey::ACK_WAIT, LEASE_MS as i64),
+            (QosKey::MAX_IN_FLIGHT, 10_000),
+            (QosKey::MAX_DELIVERIES, max_deliveries),
             (QosKey::ORDER_BY_KEY, is_ordered.into()),
         ]);
         world.apply(Command::BeginProtocol16).unwrap();

@@ -9,7 +9,6 @@ pub(crate) mod assembly;
 mod authenticate;
 mod clock;
 mod comparison;
-mod compat;
 pub mod config;
 mod context;
 mod copy;
@@ -48,10 +47,7 @@ mod system;
 pub mod telemetry;
 mod token;
 
-pub use compat::{AdapterAddresses, run, run_until};
-pub use config::{
-    ByteSize, Config, ConfigError, Finding, Level, Loaded, Polling, Rejoin, Settings,
-};
+pub use config::{ByteSize, Config, ConfigError, Finding, Level, Polling, Rejoin, Settings};
 pub use credentials::{Reloaded, Reloader};
 pub use error::NodeError;
 pub use handshakes::{HANDSHAKE_TIME_MAX, HANDSHAKES_MAX};

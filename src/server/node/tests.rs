@@ -370,7 +370,7 @@ async fn a_node_that_finds_its_log_damaged_when_it_reads_an_event_is_quarantined
     publisher.publish(&Event::of_body(text.to_string() + &" ".repeat(400 << 10))).await.unwrap();
     // A large backlog would not be read from the log, so fill another channel.
     let other: Name = "other".parse().unwrap();
-    admin(&ready.admin).create_channel(&other, &[]).await.unwrap();
+    admin(&ready.admin).create_channel_with(&other, &Default::default()).await.unwrap();
     let publisher = client.publisher(other, LaneChoice::Fresh).await.unwrap();
     for _ in 0..40 {
         publisher.publish(&Event::of_body(vec![7; 500 << 10])).await.unwrap();

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use super::reports::{DroppedEvents, details_of_bridges, estimate, forecast_one};
+use super::reports::{DroppedEvents, details_of_bridges, forecast_one};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{
@@ -100,12 +100,8 @@ pub async fn purge<'a>(
         cursor: None,
     };
     let result = admin.purge(channel, proxy, filter).boxed();
-    let mut action = prepare(admin, request.clone(), String::new(), result).await?;
+    let mut action = prepare(admin, request, String::new(), result).await?;
     let Preview { forecast, question, .. } = &mut action.preview;
-    // A leader of release 0.5.0 makes forecasts, but finds no loss in a purge.
-    if forecast.losses.is_empty() && forecast.refusal.is_none() {
-        *forecast = estimate(admin, &[request]).await?;
-    }
     let pending = forecast.losses.first().and_then(|loss| loss.events).unwrap_or(0);
     let which = if filter.is_some() { "those that pass the filter" } else { "them" };
     *question = format!(

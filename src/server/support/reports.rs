@@ -11,7 +11,6 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 pub use self::damage::{find_damage, next_of_proxy, next_of_subscriber, unreadable_event};
-pub(super) use self::forecast::estimate;
 pub use self::forecast::{forecast, forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
 pub use self::job_status::{JobStatusReport, job_status_report};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use aqueduct::cli::local::LocalCluster;
 use aqueduct::client::{Client, LaneChoice, Options, Publisher, SubscribeOptions, Subscriber};
 use aqueduct::transport::Network;
 use aqueduct::types::{Code, Event, Name};
+use aqueduct::unstable::cli::local::LocalCluster;
 use aqueduct::unstable::env::TokioRuntime;
 
 use super::{ADAPTERS, servers, until_listed};

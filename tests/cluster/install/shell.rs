@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use aqueduct::cli::args::Cli;
+use aqueduct::unstable::cli::args::Cli;
 use clap::CommandFactory;
 use tokio::process::Command;
 

@@ -1,7 +1,7 @@
 //! The page of commands. It comes from clap's tree, because the printed help depends on the
 //! terminal's width and shows the values of environment variables.
 
-use aqueduct::cli::args::Cli;
+use aqueduct::unstable::cli::args::Cli;
 use clap::{Arg, Command, CommandFactory};
 
 use super::page::{check, escape, table};

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::{ChannelSet, Name, Property, Qos, RedeliveryDelays, TypePattern};
+use crate::{ChannelSet, Name, QosKey, RedeliveryDelays, TypePattern};
 
 const NOON: u64 = 1_801_396_800_000;
 
@@ -130,32 +130,32 @@ fn servers_may_have_a_scheme() {
 #[test]
 fn properties_take_the_spellings_of_omg_and_units() {
     for (property, text, same_as) in [
-        (Property::OrderPolicy, "PriorityOrder", "priority"),
-        (Property::DiscardPolicy, "LIFO_ORDER", "lifo"),
-        (Property::SchedulingPolicy, "RoundRobin", "round_robin"),
-        (Property::EventReliability, "BestEffort", "best_effort"),
-        (Property::RejectNewEvents, "TRUE", "true"),
-        (Property::OrderByKey, "no", "false"),
-        (Property::AckWait, "30s", "30000"),
-        (Property::HistoryAge, "7d", "604800000"),
-        (Property::MaxQueueBytes, "1GiB", "1073741824"),
-        (Property::RedeliveryDelay, "100ms / 5s/1m", "100/5000/60000"),
-        (Property::Timeout, " Inherit", "inherit"),
+        (QosKey::ORDER_POLICY, "PriorityOrder", "priority"),
+        (QosKey::DISCARD_POLICY, "LIFO_ORDER", "lifo"),
+        (QosKey::SCHEDULING_POLICY, "RoundRobin", "round_robin"),
+        (QosKey::EVENT_RELIABILITY, "BestEffort", "best_effort"),
+        (QosKey::REJECT_NEW_EVENTS, "TRUE", "true"),
+        (QosKey::ORDER_BY_KEY, "no", "false"),
+        (QosKey::ACK_WAIT, "30s", "30000"),
+        (QosKey::HISTORY_AGE, "7d", "604800000"),
+        (QosKey::MAX_QUEUE_BYTES, "1GiB", "1073741824"),
+        (QosKey::REDELIVERY_DELAY, "100ms / 5s/1m", "100/5000/60000"),
+        (QosKey::TIMEOUT, " Inherit", "inherit"),
     ] {
         assert_eq!(
-            Qos::parse(property, text),
-            Ok(Qos::parse(property, same_as).unwrap()),
+            property.parse_value(text),
+            Ok(property.parse_value(same_as).unwrap()),
             "{text}"
         );
     }
     for (property, text) in [
-        (Property::OrderPolicy, "LifoOrder"),
-        (Property::OrderPolicy, "Order"),
-        (Property::AckWait, "2d"),
-        (Property::MaxQueueLength, "30s"),
-        (Property::MaxQueueBytes, "30s"),
+        (QosKey::ORDER_POLICY, "LifoOrder"),
+        (QosKey::ORDER_POLICY, "Order"),
+        (QosKey::ACK_WAIT, "2d"),
+        (QosKey::MAX_QUEUE_LENGTH, "30s"),
+        (QosKey::MAX_QUEUE_BYTES, "30s"),
     ] {
-        assert!(Qos::parse(property, text).is_err(), "{text}");
+        assert!(property.parse_value(text).is_err(), "{text}");
     }
 }
 
@@ -219,9 +219,9 @@ proptest! {
         if let Ok(name) = text.parse::<Name>() {
             prop_assert_eq!(Name::try_from(name.to_string()), Ok(name));
         }
-        for spec in Property::all() {
-            if let Ok(Some(value)) = Qos::parse(spec.property, &text) {
-                prop_assert_eq!(Qos::parse(spec.property, &spec.domain.show(value)), Ok(Some(value)));
+        for key in QosKey::all() {
+            if let Ok(Some(value)) = key.parse_value(&text) {
+                prop_assert_eq!(key.parse_value(&key.show(Some(value))), Ok(Some(value)));
             }
         }
     }

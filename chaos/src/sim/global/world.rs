@@ -6,7 +6,7 @@ use std::time::Duration;
 use aqueduct::client::{Client, Options};
 use aqueduct::transport::Net;
 use aqueduct::types::{
-    BridgeSpec, BridgeUpdate, Code, Direction, Leg, Name, Property, Rejection, Subscription,
+    BridgeSpec, BridgeUpdate, Code, Direction, Leg, Name, QosKey, Rejection, Subscription,
     TypePattern,
 };
 use aqueduct::unstable::bridge::BridgeStatus;
@@ -71,9 +71,9 @@ impl World {
                     .replica(slot)?
                     .read(|machine| Some(machine.channel_by_name(&Name::default_channel())?.id()))
             });
-            let changes = vec![(Property::MaxQueueLength, Some(member.queue))];
+            let settings = vec![(QosKey::MAX_QUEUE_LENGTH, Some(member.queue))];
             if let Some(channel) = channel.filter(|_| member.queue > 0) {
-                let command = Command::SetQos { target: Target::Channel(channel), changes };
+                let command = Command::ChangeQos { target: Target::Channel(channel), settings };
                 cluster
                     .propose_until_answered(command, SETUP_MAX)
                     .await

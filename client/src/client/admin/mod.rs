@@ -29,7 +29,6 @@
 
 mod call;
 mod clusters;
-mod compat;
 mod converting;
 mod dead_letters;
 pub(crate) mod dial;

@@ -13,7 +13,6 @@
 mod archives;
 mod bridges;
 mod clusters;
-mod compat;
 mod connections;
 mod cron;
 mod dead_letters;
@@ -78,5 +77,3 @@ pub use transport::{client_transport, server_transport};
 pub use users::*;
 pub use values::*;
 pub use webhooks::*;
-
-pub use compat::*;

@@ -196,18 +196,18 @@ fn what_older_nodes_say_of_channels_is_understood() {
 
 #[test]
 fn quality_is_told_in_names_and_words() {
-    use crate::types::{Level, Property, Qos};
+    use crate::types::{Level, Property, Qos, QosKey};
     let mut qos = Qos::default();
-    qos.set(Property::OrderPolicy, Some(2));
+    qos.set(QosKey::ORDER_POLICY, Some(2));
     let line = PropertyReport {
         property: Property::OrderPolicy,
-        own: Some(PropertyValue::new(Property::OrderPolicy, 2)),
-        inherited: PropertyValue::new(Property::OrderPolicy, 0),
+        own: Some(PropertyValue::of(QosKey::ORDER_POLICY, 2)),
+        inherited: PropertyValue::of(QosKey::ORDER_POLICY, 0),
         inherited_from: QosSource::Default,
-        default: PropertyValue::new(Property::OrderPolicy, 0),
-        effective: PropertyValue::new(Property::OrderPolicy, 2),
+        default: PropertyValue::of(QosKey::ORDER_POLICY, 0),
+        effective: PropertyValue::of(QosKey::ORDER_POLICY, 2),
         effective_from: QosSource::Admin,
-        allowed: Property::OrderPolicy.spec().domain.to_string(),
+        allowed: QosKey::ORDER_POLICY.definition().domain.to_string(),
         unit: String::new(),
         meaning: String::new(),
     };

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use crate::types::{
     ClusterId, Code, ConsumerIdentity, Event, EventBytes, FilterError, FilterErrors, LaneId, Lease,
-    Name, NodeId, Opener, Outcome, Placement, Property, ProxyId, Qos, Rejection, SeqRange,
-    SeqRanges, Start, Subscription, Tenure, Timestamp,
+    Name, NodeId, Opener, Outcome, Placement, ProxyId, Qos, QosKey, Rejection, SeqRange, SeqRanges,
+    Start, Subscription, Tenure, Timestamp,
 };
 use crate::wire::*;
 
@@ -70,7 +70,7 @@ pub fn client() -> Vec<(&'static str, ClientMessage)> {
         name: name("d"),
         start: Start::Seq(5),
         admin: None,
-        qos: Qos::from([(Property::AckWait, 30_000), (Property::MaxDeliveries, 5)]),
+        qos: Qos::from([(QosKey::ACK_WAIT, 30_000), (QosKey::MAX_DELIVERIES, 5)]),
         types: Subscription::default(),
     };
     let settle = Settle {

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::examples;
 use crate::types::{
-    Code, Event, LaneId, Lease, Name, Opener, Outcome, Property, ProxyId, Qos, Rejection, SeqRange,
+    Code, Event, LaneId, Lease, Name, Opener, Outcome, ProxyId, Qos, QosKey, Rejection, SeqRange,
     SeqRanges, Start, Subscription, Tenure, Timestamp, TokenDigest, TypePattern,
 };
 use crate::wire::*;
@@ -114,7 +114,7 @@ fn target() -> impl Strategy<Value = AttachTarget> {
         (name(), any::<Option<u32>>(), start(), subscription()).prop_map(
             |(name, wait, start, types)| {
                 let (admin, mut qos) = (Some(name.clone()), Qos::default());
-                qos.set(Property::AckWait, wait.map(i64::from));
+                qos.set(QosKey::ACK_WAIT, wait.map(i64::from));
                 AttachTarget::Durable { name, start, admin, qos, types }
             }
         ),

@@ -6,8 +6,8 @@ use super::{batch, typed_block};
 use crate::machine::{Command, LaneTarget, Machine, Publish, Reply, Settle, SettlePart, Target};
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, ClusterId, Code, Direction, Event, Leg, LegUpdate,
-    MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, Property, ProxyId, Qos, Route,
-    Seq, SeqRange, Side, Start, Timestamp, TokenDigest,
+    MemberCluster, Name, NodeId, Opener, Outcome, PinnedClusters, ProxyId, Qos, QosKey, Route, Seq,
+    SeqRange, Side, Start, Timestamp, TokenDigest,
 };
 
 fn name(text: &str) -> Name {
@@ -162,8 +162,8 @@ fn what_came_over_a_bridge_is_not_for_its_exports_and_finds_room_where_others_do
     let bond = Some(PinnedClusters { home: ClusterId(1), peer: ClusterId(2) });
     world.apply(Command::BindBridge { bridge, bond }).unwrap();
     let channel = world.machine.channel_by_name(&name("default")).unwrap().id();
-    let changes = vec![(Property::MaxQueueLength, Some(2))];
-    world.apply(Command::SetQos { target: Target::Channel(channel), changes }).unwrap();
+    let settings = vec![(QosKey::MAX_QUEUE_LENGTH, Some(2))];
+    world.apply(Command::ChangeQos { target: Target::Channel(channel), settings }).unwrap();
     let (target, opener) = (LaneTarget::Fresh, Opener::default());
     let opened = world.apply(Command::OpenLane { channel, target, opener, admin: None });
     let Ok(Reply::LaneOpened { lane, epoch, .. }) = opened else { panic!("{opened:?}") };
@@ -266,7 +266,7 @@ fn what_a_member_sent_is_not_for_its_own_import() {
 #[test]
 fn a_best_effort_channel_knows_where_its_bridges_lead() {
     let mut world = World::new();
-    let qos = Qos::from([(Property::EventReliability, 1), (Property::MaxQueueLength, 1)]);
+    let qos = Qos::from([(QosKey::EVENT_RELIABILITY, 1), (QosKey::MAX_QUEUE_LENGTH, 1)]);
     let created = world.apply(Command::CreateChannel { name: name("ticks"), qos });
     let Ok(Reply::ChannelCreated { channel }) = created else { panic!("{created:?}") };
     let bridge = world.define("a", &[(Direction::Export, "ticks", "")]).unwrap();

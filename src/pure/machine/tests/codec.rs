@@ -10,7 +10,7 @@ use crate::machine::{
 };
 use crate::types::{
     BridgeId, BridgeSpec, ChannelId, ClusterId, ConsumerIdentity, Event, LaneId, MemberCluster,
-    Name, NodeId, Opener, Outcome, Property, ProxyId, Qos, Route, SeqRange, Side, Start,
+    Name, NodeId, Opener, Outcome, Property, ProxyId, Qos, QosKey, Route, SeqRange, Side, Start,
     Subscription, Tenure, Timestamp, TokenDigest,
 };
 
@@ -27,7 +27,7 @@ fn publish(lane: u64, first_sequence: u64, sizes: &[u32]) -> Command {
 
 fn some_qos() -> Qos {
     let mut qos = Qos::default();
-    qos.set(Property::OrderPolicy, Some(2));
+    qos.set(QosKey::ORDER_POLICY, Some(2));
     qos
 }
 

@@ -8,7 +8,7 @@ use crate::machine::{
 };
 use crate::types::{
     BridgeSpec, ChannelId, Code, Direction, FilterError, LaneId, Leg, Name, OnFilterError, Opener,
-    Outcome, Property, ProxyId, Qos, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure,
+    Outcome, ProxyId, Qos, QosKey, Seq, SeqRange, SeqRanges, Side, Start, Subscription, Tenure,
     Timestamp, limits,
 };
 
@@ -52,7 +52,7 @@ impl World {
     /// `reliability` is the channel's `event_reliability`.
     pub fn new(reliability: Option<i64>) -> World {
         let mut world = World { machine: Machine::new() };
-        let qos = Qos::from_iter([(Property::EventReliability.into(), reliability)]);
+        let qos = Qos::from_iter([(QosKey::EVENT_RELIABILITY, reliability)]);
         let (target, opener) = (LaneTarget::Fresh, Opener { client: 1, attempt: 1 });
         world.apply(Command::CreateChannel { name: name("c"), qos }).unwrap();
         world.apply(create_proxy("p", Qos::default(), Subscription::default())).unwrap();

@@ -12,8 +12,8 @@ use super::{block, typed_block};
 use crate::machine::{Command, LaneTarget, Publish, ReplayTo, Settle, SettlePart, Target};
 use crate::types::{
     ChannelId, ClusterId, ConsumerIdentity, DedupKey, Delay, Event, HopPosition, LaneId,
-    MemberCluster, Name, NodeId, Opener, Outcome, Property, ProxyId, Qos, Route, SeqRange,
-    SeqRanges, Side, Start, Timestamp, TypePattern,
+    MemberCluster, Name, NodeId, Opener, Outcome, ProxyId, Qos, QosKey, Route, SeqRange, SeqRanges,
+    Side, Start, Timestamp, TypePattern,
 };
 
 /// A command before it is known what exists: numbers pick among what does.
@@ -161,13 +161,14 @@ pub fn ranges() -> impl Strategy<Value = Vec<(u8, u8)>> {
 /// Those that facts follow from.
 fn property() -> impl Strategy<Value = u8> {
     let later = [
-        Property::HistoryEvents,
-        Property::HistoryBytes,
-        Property::HistoryAge,
-        Property::ExclusiveConsumer,
-        Property::InactivityExpiry,
+        QosKey::HISTORY_EVENTS,
+        QosKey::HISTORY_BYTES,
+        QosKey::HISTORY_AGE,
+        QosKey::EXCLUSIVE_CONSUMER,
+        QosKey::INACTIVITY_EXPIRY,
     ];
-    prop_oneof![4 => 0u8..17, 1 => select(later.map(|property| property as u8).to_vec())]
+    let number = |key| QosKey::all().position(|other| other == key).unwrap() as u8;
+    prop_oneof![4 => 0u8..17, 1 => select(later.map(number).to_vec())]
 }
 
 /// Numbers of patterns: see `pattern`.
@@ -276,9 +277,9 @@ fn channel_qos(i: u8) -> Qos {
     let (events, bytes, pending) =
         [(0, 0, 1 << 20), (5, 1 << 20, 200), (1000, 60, 1 << 20), (10, 100, 90)][usize::from(i)];
     Qos::from([
-        (Property::MaxQueueBytes, pending),
-        (Property::HistoryEvents, events),
-        (Property::HistoryBytes, bytes),
+        (QosKey::MAX_QUEUE_BYTES, pending),
+        (QosKey::HISTORY_EVENTS, events),
+        (QosKey::HISTORY_BYTES, bytes),
     ])
 }
 
@@ -297,8 +298,8 @@ pub fn near(floor: u64, ranges: &[(u8, u8)]) -> SeqRanges {
     unordered(&ranges.iter().map(around).collect::<Vec<_>>())
 }
 
-fn nth_property(number: u8) -> Property {
-    Property::all()[usize::from(number)].property
+fn nth_property(number: u8) -> QosKey {
+    QosKey::all().nth(number.into()).unwrap()
 }
 
 fn pattern(number: &u8) -> TypePattern {
@@ -345,8 +346,8 @@ impl Op {
                 admin: (start % 4 == 0).then(|| name(start / 4)),
                 qos: match start % 7 {
                     0 => quality(9, Some(*start as i8 - 7)),
-                    1 => Qos::from([(Property::MaxInFlight, i64::from(*flight))]),
-                    2 => Qos::from([(Property::ExclusiveConsumer, 1)]),
+                    1 => Qos::from([(QosKey::MAX_IN_FLIGHT, i64::from(*flight))]),
+                    2 => Qos::from([(QosKey::EXCLUSIVE_CONSUMER, 1)]),
                     _ => Qos::default(),
                 },
                 types: types.iter().map(pattern).collect(),
@@ -371,7 +372,9 @@ impl Op {
                 target: self.target(channel(*pick), proxy(*pick), lane(*pick), *level),
                 changes: changes
                     .iter()
-                    .map(|(property, value)| (nth_property(*property), value.map(i64::from)))
+                    .map(|(property, value)| {
+                        (nth_property(*property).property().unwrap(), value.map(i64::from))
+                    })
                     .collect(),
             },
             Op::Suspend { pick, level, suspended } => Command::Suspend {

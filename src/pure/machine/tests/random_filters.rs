@@ -6,7 +6,7 @@ use super::model::Model;
 use super::random::{name, near, pick, ranges};
 use crate::machine::{Command, FilterResults, Target, Unwanted};
 use crate::types::{
-    ChannelId, FilterError, Property, ProxyId, Qos, QosKey, Side, Start, Subscription, limits,
+    ChannelId, FilterError, ProxyId, Qos, QosKey, Side, Start, Subscription, limits,
 };
 
 type Ranges = Vec<(u8, u8)>;
@@ -98,7 +98,7 @@ impl FilterOp {
                 target: target(*level),
                 settings: vec![
                     (QosKey::ON_FILTER_ERROR, *on_error),
-                    (Property::MaximumBatchSize.into(), Some(*batch)),
+                    (QosKey::MAXIMUM_BATCH_SIZE, Some(*batch)),
                 ],
             },
             Kind::Results { stale, filtered, errors, letters, marks } => {

@@ -8,7 +8,7 @@ use super::random::{name, pick};
 use super::random_users::user_name;
 use crate::machine::{Command, WebhookUpdate};
 use crate::types::{
-    ChannelId, Name, Property, ProxyId, Qos, Start, Subscription, Webhook, WebhookMode,
+    ChannelId, Name, ProxyId, Qos, QosKey, Start, Subscription, Webhook, WebhookMode,
     WebhookSecret, WebhookUrl,
 };
 
@@ -83,7 +83,7 @@ impl WebhookOp {
             name: name(self.pick / 4),
             start: Start::All,
             admin: None,
-            qos: Qos::from_iter([(Property::OrderByKey.into(), self.order_by_key)]),
+            qos: Qos::from_iter([(QosKey::ORDER_BY_KEY, self.order_by_key)]),
             types: Subscription::default(),
         };
         with_webhook(create, webhook, self.kind == 0)

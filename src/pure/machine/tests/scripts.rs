@@ -21,9 +21,9 @@ use crate::machine::{
 };
 use crate::types::{
     ChannelId, ClusterId, ConsumerIdentity, DedupKey, Event, FilterError, Interest, LaneId,
-    MemberCluster, Name, NodeId, Opener, Outcome, Property, ProxyId, ProxyQos, Qos, QosKey,
-    QosSetting, Rights, Route, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp,
-    TypePattern, User, Webhook,
+    MemberCluster, Name, NodeId, Opener, Outcome, ProxyId, ProxyQos, Qos, QosKey, QosSetting,
+    Rights, Route, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp, TypePattern,
+    User, Webhook,
 };
 use bytes::Bytes;
 
@@ -450,8 +450,8 @@ impl Runner {
             Line::Begin => Command::BeginTenure { node: NodeId(1) },
             Line::Channel { name, pending_max, history } => {
                 let mut qos = Qos::default();
-                qos.set(Property::MaxQueueBytes, pending_max.map(|n| n as i64));
-                qos.set(Property::HistoryEvents, history.map(|n| n as i64));
+                qos.set(QosKey::MAX_QUEUE_BYTES, pending_max.map(|n| n as i64));
+                qos.set(QosKey::HISTORY_EVENTS, history.map(|n| n as i64));
                 Command::CreateChannel { name: Name::new(name)?, qos }
             }
             Line::RmChannel(name) => Command::DeleteChannel { channel: self.channel(name)?.id() },
@@ -472,7 +472,7 @@ impl Runner {
                 let admin = admin.as_deref().map(Name::new).transpose()?;
                 let mut set = Qos::default();
                 set.apply(&parse_changes(qos.as_slice())?);
-                set.set(Property::MaxDeliveries, max_deliveries.map(i64::from));
+                set.set(QosKey::MAX_DELIVERIES, max_deliveries.map(i64::from));
                 let name = Name::new(name)?;
                 let types =
                     Subscription::from_iter(parse_patterns(types)?).with_filter(filter.as_deref());

@@ -13,7 +13,7 @@ use crate::machine::{
 };
 use crate::types::{
     BridgeSpec, ChannelId, Code, DedupKey, Direction, Event, LaneId, Leg, Name, Opener, Outcome,
-    Property, ProxyId, Qos, Rights, Seq, SeqRanges, Side, Start, Subscription, Timestamp,
+    ProxyId, Qos, QosKey, Rights, Seq, SeqRanges, Side, Start, Subscription, Timestamp,
     TokenDigest,
 };
 
@@ -63,8 +63,8 @@ fn settle(world: &mut World, proxy: ProxyId, seq: Seq, outcome: Outcome) {
     world.apply(Command::Settle(Settle { proxy, revision, fencing: 0, parts })).unwrap();
 }
 
-fn set(property: Property, value: i64) -> Command {
-    Command::SetQos { target: Target::Channel(SYSTEM), changes: vec![(property, Some(value))] }
+fn set(property: QosKey, value: i64) -> Command {
+    Command::ChangeQos { target: Target::Channel(SYSTEM), settings: vec![(property, Some(value))] }
 }
 
 #[test]
@@ -109,10 +109,10 @@ fn a_full_channel_discards_its_oldest_pending_events() {
         let (mut random, mut world) = (fastrand::Rng::with_seed(seed), announced(&[]));
         let most = random.usize(1..12);
         let limit = match seed % 2 {
-            0 => set(Property::MaxQueueLength, most as i64),
-            _ => set(Property::MaxQueueBytes, most as i64 * size),
+            0 => set(QosKey::MAX_QUEUE_LENGTH, most as i64),
+            _ => set(QosKey::MAX_QUEUE_BYTES, most as i64 * size),
         };
-        world.apply(limit).and(world.apply(set(Property::HistoryEvents, 3))).unwrap();
+        world.apply(limit).and(world.apply(set(QosKey::HISTORY_EVENTS, 3))).unwrap();
         // Each proxy with its pending events and the number that it lost.
         let mut proxies = ["a", "b"].map(|p| (add_proxy(&mut world, p), BTreeSet::new(), 0));
         let mut seen = BTreeSet::new();
@@ -182,11 +182,11 @@ fn no_command_writes_to_it_removes_it_or_takes_its_name() {
         (create_proxy(ChannelId(1), system()), refused),
         (Command::AddUser { name: system(), rights: Rights::default(), token }, refused),
         (Command::Suspend { target: suppliers(), suspended: true }, refused),
-        (Command::SetQos { target: suppliers(), changes: Vec::new() }, refused),
-        (set(Property::EventReliability, 1), fixed),
-        (set(Property::RejectNewEvents, 1), fixed),
-        (set(Property::DedupWindow, 0), fixed),
-        (set(Property::HistoryEvents, 5), None),
+        (Command::ChangeQos { target: suppliers(), settings: Vec::new() }, refused),
+        (set(QosKey::EVENT_RELIABILITY, 1), fixed),
+        (set(QosKey::REJECT_NEW_EVENTS, 1), fixed),
+        (set(QosKey::DEDUP_WINDOW, 0), fixed),
+        (set(QosKey::HISTORY_EVENTS, 5), None),
         (bridge("b", Direction::Import, "@system", "c"), refused),
         (bridge("b", Direction::Export, "c", "@system"), refused),
         (bridge("@system", Direction::Export, "c", "c"), refused),

@@ -21,7 +21,7 @@ use crate::support::env::{TokioRuntime, Watch, WatchSender, watch};
 use crate::transport::{Listener, MemNet, MemStream, Net, split};
 use crate::types::{
     BridgeSpec, ChannelId, CloudDefaults, ClusterId, Code, DedupKey, Direction, Event, HopPosition,
-    LaneId, Leg, Name, NodeId, Outcome, Property, ProxyId, Qos, Rejection, Route, Start,
+    LaneId, Leg, Name, NodeId, Outcome, ProxyId, Qos, QosKey, Rejection, Route, Start,
     Subscription, Tenure, Timestamp, Value, limits,
 };
 use crate::wire::{Greeting, Hello, Welcome, newest_version};
@@ -299,8 +299,10 @@ async fn events_cross_whatever_their_ends_and_their_order_are() {
     };
     pause(true);
     until("it is paused", || rig.state() == Some(BridgeState::Paused)).await;
-    let urgent = (Property::OrderPolicy, Qos::parse(Property::OrderPolicy, "priority").unwrap());
-    rig.here.facts.apply(Command::SetQos { target: Target::Proxy(proxy), changes: vec![urgent] });
+    let urgent = (QosKey::ORDER_POLICY, QosKey::ORDER_POLICY.parse_value("priority").unwrap());
+    rig.here
+        .facts
+        .apply(Command::ChangeQos { target: Target::Proxy(proxy), settings: vec![urgent] });
     let reader = |facts: &Machine| Command::CreateProxy {
         channel: facts.channel_by_name(&channel).unwrap().id(),
         name: Name::new("reader").unwrap(),

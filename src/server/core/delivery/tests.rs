@@ -8,8 +8,8 @@ use super::{Cluster, ConsumerId, Driver, MachinePair, Output, Request, SessionId
 use crate::core::dispatch::{Attachment, Departure, Mode};
 use crate::core::machine::{Command, LaneTarget, Publish, Reply, Target};
 use crate::types::{
-    Code, ConsumerIdentity, Name, Opener, Outcome, Property, ProxyId, Qos, Rejection, Seq,
-    SeqRange, SeqRanges, Start, limits,
+    Code, ConsumerIdentity, Name, Opener, Outcome, ProxyId, Qos, QosKey, Rejection, Seq, SeqRange,
+    SeqRanges, Start, limits,
 };
 use crate::wire::{Nack, ServerMessage, Settle, SettleConfirmed, Terminate};
 
@@ -340,7 +340,7 @@ fn a_lost_session_gives_its_deliveries_to_others() {
 #[test]
 fn what_was_pulled_stays_leased_when_the_puller_goes_and_counts_when_it_fails() {
     let mut rig = Rig::new();
-    let proxy = rig.proxy(Qos::from([(Property::AckWait, 1000), (Property::MaxDeliveries, 2)]));
+    let proxy = rig.proxy(Qos::from([(QosKey::ACK_WAIT, 1000), (QosKey::MAX_DELIVERIES, 2)]));
     rig.publish(&["a"]);
     let consumer = ConsumerId { session: SESSION, handle: 7 };
     for delivery in [1, 2] {
@@ -369,7 +369,7 @@ fn what_was_pulled_stays_leased_when_the_puller_goes_and_counts_when_it_fails() 
 #[test]
 fn an_unreadable_event_costs_neither_credit_nor_an_attempt() {
     let mut rig = Rig::new();
-    let proxy = rig.proxy(Qos::from([(Property::MaxDeliveries, 1)]));
+    let proxy = rig.proxy(Qos::from([(QosKey::MAX_DELIVERIES, 1)]));
     rig.publish(&["a", "b"]);
     rig.attach(1, Attachment::Durable(proxy), Mode::Push { events: 1, bytes: 1 << 20 });
     let consumer = ConsumerId { session: SESSION, handle: 7 };
@@ -472,8 +472,8 @@ fn what_time_ends_is_swept() {
     assert_eq!(at(limits::LANE_IDLE_MS + 1), [Command::ExpireLanes { lanes }]);
     assert_eq!(at(limits::LANE_IDLE_MS + 2), [], "not so soon again");
     let channel = rig.cluster.read(default_channel);
-    let changes = vec![(Property::HistoryAge, Some(10 * limits::LANE_IDLE_MS as i64))];
-    rig.cluster.apply(Command::SetQos { target: Target::Channel(channel), changes });
+    let settings = vec![(QosKey::HISTORY_AGE, Some(10 * limits::LANE_IDLE_MS as i64))];
+    rig.cluster.apply(Command::ChangeQos { target: Target::Channel(channel), settings });
     let kept = at(9 * limits::LANE_IDLE_MS);
     assert!(!kept.iter().any(|command| matches!(command, Command::TrimHistory { .. })), "{kept:?}");
     let old = at(10 * limits::LANE_IDLE_MS + 1);
@@ -483,7 +483,7 @@ fn what_time_ends_is_swept() {
 #[test]
 fn a_proxy_expires_only_after_the_leader_itself_saw_nobody_for_so_long() {
     let mut rig = Rig::new();
-    let proxy = rig.proxy(Qos::from([(Property::InactivityExpiry, 60_000)]));
+    let proxy = rig.proxy(Qos::from([(QosKey::INACTIVITY_EXPIRY, 60_000)]));
     let start = rig.cluster.now();
     let sweep = |sweep: &mut Sweep, ms, active: &[ProxyId]| {
         let (now, active) = (start.plus_millis(ms), active.iter().copied().collect());

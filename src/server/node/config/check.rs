@@ -307,7 +307,10 @@ fn check_version(config: &Config, findings: &mut Findings) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::config::check;
+
+    fn check(config: &Config) -> Vec<Finding> {
+        check_settings(&config.clone().into())
+    }
 
     fn config(dir: &Path, change: impl FnOnce(&mut Config)) -> Config {
         let mut config = Config { data_dir: dir.join("data"), ..Config::default() };

@@ -221,20 +221,20 @@ impl Layers {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ByteSize, Loaded, load};
+    use super::super::ByteSize;
     use super::*;
 
     fn load_text(
         file: &str,
         env: &[(&str, &str)],
         flags: &[(&str, &str)],
-    ) -> Result<Loaded, ConfigError> {
+    ) -> Result<Settings, ConfigError> {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("node.toml");
         std::fs::write(&path, file).unwrap();
         let env = env.iter().map(|(k, v)| (k.to_string(), v.to_string()));
         let flags: Vec<_> = flags.iter().map(|(k, v)| (*k, v.to_string())).collect();
-        load(Some(&path), env, &flags)
+        Ok(load_settings(Some(&path), env, &flags)?.settings)
     }
 
     #[test]
@@ -304,7 +304,8 @@ mod tests {
             let message = load_text(file, env, flags).unwrap_err().to_string();
             assert!(message.contains(wanted), "{file:?}: {message}");
         }
-        let missing = load(Some(Path::new("/nonexistent/node.toml")), [], &[]).unwrap_err();
+        let missing =
+            load_settings(Some(Path::new("/nonexistent/node.toml")), [], &[]).unwrap_err();
         assert!(missing.to_string().contains("/nonexistent/node.toml"));
     }
 
@@ -316,7 +317,6 @@ mod tests {
         assert_eq!(settings.tls_mode, Some(crate::support::tls::TlsMode::Optional));
         assert_eq!(settings.tls_cert_file, Some("node.pem".into()));
         assert_eq!(settings.config.ballast, ByteSize::mib(1));
-        assert_eq!(load(None, env(), &[]).unwrap_err().key(), Some("tls_mode"));
     }
 
     #[test]

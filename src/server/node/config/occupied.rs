@@ -45,8 +45,12 @@ pub fn occupied_of_settings(settings: &Settings) -> Vec<Finding> {
 mod tests {
     use super::*;
     use crate::core::storage::Owner;
-    use crate::node::config::{Config, occupied};
+    use crate::node::config::Config;
     use crate::types::{ClusterId, NodeId};
+
+    fn occupied(config: &Config) -> Vec<Finding> {
+        occupied_of_settings(&config.clone().into())
+    }
 
     #[test]
     fn what_is_taken_is_named() {

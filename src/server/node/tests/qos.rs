@@ -1,7 +1,7 @@
 //! Quality of service, admins and proxies, asked of a node over its socket.
 
 use super::*;
-use crate::types::{Level, Property, Rejection, Side};
+use crate::types::{Level, Property, QosKey, Rejection, Side};
 use crate::wire::admin::{PropertyValue, ProxySpec, QosSource, QosSpec, Target};
 
 fn name(text: &str) -> Name {
@@ -33,18 +33,20 @@ async fn quality_is_set_inherited_checked_and_refused() {
     let ready = node.ready().await;
     let admin = admin(&ready.admin);
     let channel = name("orders");
-    let limit = [(Property::MaxQueueLength, Some(1000))];
-    let made = admin.create_channel(&channel, &limit).await.unwrap();
-    assert_eq!(made.value.qos.get(Property::MaxQueueLength), Some(1000));
+    let limit = [(QosKey::MAX_QUEUE_LENGTH, 1000)].into();
+    let made = admin.create_channel_with(&channel, &limit).await.unwrap();
+    assert_eq!(made.value.qos.value(QosKey::MAX_QUEUE_LENGTH), Some(1000));
 
-    let (qos, all) = ([(Property::OrderPolicy, Some(2))], Default::default());
+    let (qos, all) = ([(QosKey::ORDER_POLICY, 2)].into(), Default::default());
     let fast = admin
-        .create_admin(&channel, Side::Consumer, &name("fast"), &qos, &all)
+        .create_admin_with(&channel, Side::Consumer, &name("fast"), &qos, &all)
         .await
         .unwrap()
         .value;
     assert_eq!((fast.admin.proxies, fast.cut.next_seq), (0, 1));
-    let again = admin.create_admin(&channel, Side::Consumer, &name("fast"), &[], &all).await;
+    let again = admin
+        .create_admin_with(&channel, Side::Consumer, &name("fast"), &Default::default(), &all)
+        .await;
     let again = refusal(again);
     assert_eq!(again.code, Code::AdminExists);
 
@@ -58,9 +60,9 @@ async fn quality_is_set_inherited_checked_and_refused() {
     // What is set for the admin holds for its proxy, which learns it at the cut.
     let target =
         Target::Admin { channel: channel.clone(), side: Side::Consumer, admin: name("fast") };
-    let changes = [(Property::OrderPolicy, None), (Property::Timeout, Some(7000))];
-    let set = admin.set_qos(&target, &changes).await.unwrap();
-    assert!(set.value.cut.index > fast.cut.index && set.value.cut.index <= set.applied);
+    let changes = [(QosKey::ORDER_POLICY, None), (QosKey::TIMEOUT, Some(7000))];
+    let (set, cut) = admin.change_qos(&target, &changes).await.unwrap();
+    assert!(cut.index > fast.cut.index && cut.index <= set.applied);
     let of_proxy = Target::Proxy { channel: channel.clone(), proxy: name("p") };
     let report = admin.qos(&of_proxy).await.unwrap().value;
     let line = |property| report.properties.iter().find(|line| line.property == property).unwrap();
@@ -71,8 +73,8 @@ async fn quality_is_set_inherited_checked_and_refused() {
     assert_eq!(line(Property::PacingInterval).own, Some(PropertyValue::Number(50)));
 
     // Nothing changes by what is refused, nor by asking whether it would be.
-    let wrong = [(Property::Timeout, Some(1)), (Property::MaxQueueLength, Some(1))];
-    let refused = refusal(admin.set_qos(&of_proxy, &wrong).await);
+    let wrong = [(QosKey::TIMEOUT, Some(1)), (QosKey::MAX_QUEUE_LENGTH, Some(1))];
+    let refused = refusal(admin.change_qos(&of_proxy, &wrong).await.map(|(values, _)| values));
     assert_eq!(refused.code, Code::InvalidQos);
     assert!(refused.message.contains("unavailable_property"), "{refused}");
     let wish = QosSpec::from([("timeout".into(), "1".into()), ("colour".into(), "red".into())]);

@@ -1,11 +1,7 @@
 //! Asks the leader what changes would lose or stop.
 
-mod compat_estimate;
-
 use std::time::Duration;
 
-pub(crate) use self::compat_estimate::estimate;
-use super::if_supported;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{Forecast, ForecastWarning, Name, Start};
@@ -14,15 +10,12 @@ use crate::wire::admin::{AdminServiceRequest as Request, EventQuery, ProxySpec};
 /// How long a new consumer waits for the warnings about its start.
 const START_CHECK_MAX: Duration = Duration::from_secs(2);
 
-/// The forecast of requests that would be made in this order. For an older leader it is an estimate.
+/// The forecast of requests that would be made in this order.
 pub async fn forecast(
     admin: &AdminClient<Network>,
     requests: Vec<Request>,
 ) -> Result<Forecast, AdminError> {
-    match if_supported(admin.forecast(requests.clone()).await)? {
-        Some(forecast) => Ok(forecast),
-        None => estimate(admin, &requests).await,
-    }
+    Ok(admin.forecast(requests).await?.value)
 }
 
 /// The forecast of one request. A lack of rights becomes its refusal, which the request itself then reports.

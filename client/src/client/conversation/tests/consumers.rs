@@ -585,7 +585,7 @@ fn a_consumer_that_exists_otherwise_is_taken_as_it_is_if_that_will_do() {
 fn a_consumer_whose_proxy_was_changed_meanwhile_goes_on() {
     use crate::types::{Code, Rejection};
     let exists = || Rejection::new(Code::ProxyExists, "it has another order");
-    let qos = [(crate::types::Property::OrderPolicy, 2)].into();
+    let qos = [(crate::types::QosKey::ORDER_POLICY, 2)].into();
     let options = SubscribeOptions { qos, ..SubscribeOptions::durable(name("w")) };
     let attach = |c: &mut Consumer| c.attach(Duration::ZERO).expect("it asks again");
     let mut c = Consumer::new(Name::default_channel(), options.clone(), Mode::Push);

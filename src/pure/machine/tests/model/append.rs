@@ -3,7 +3,7 @@
 use super::{Model, refuse};
 use crate::machine::{Publish, Tally, events};
 use crate::types::{
-    ChannelId, Code, DedupKey, EventQos, EventType, Name, PayloadKey, Placement, Property, Qos,
+    ChannelId, Code, DedupKey, EventQos, EventType, Name, PayloadKey, Placement, Qos, QosKey,
     Rejection, Seq, Side, Timestamp, TypeRef,
 };
 
@@ -22,7 +22,7 @@ impl Model {
     pub(super) fn original(&self, id: ChannelId, event: &[u8], acked: &[Seq]) -> Option<Seq> {
         let channel = &self.channels[&id];
         let dedup = DedupKey::read(event);
-        let window = Qos::resolve(&[&channel.qos], Property::DedupWindow) as u64;
+        let window = QosKey::DEDUP_WINDOW.resolve(&[&channel.qos]) as u64;
         let same = channel.keys.iter().rev().find(|(known, ..)| Some(*known) == dedup);
         let seen = same.filter(|(.., accepted)| accepted.plus_millis(window) > self.stamp);
         let holder = self
@@ -77,14 +77,14 @@ impl Model {
         let now = self.stamp;
         let interested = self.interested(id);
         let channel = self.channels.get_mut(&id).unwrap();
-        let says = |property| Qos::resolve(&[&supply[0], &supply[1], &channel.qos], property);
-        let timeout = says(Property::Timeout) as u64;
+        let says = |property: QosKey| property.resolve(&[&supply[0], &supply[1], &channel.qos]);
+        let timeout = says(QosKey::TIMEOUT) as u64;
         let stop = if timeout > 0 { now.plus_millis(timeout) } else { Timestamp(0) };
-        channel.marks.insert(seq, (says(Property::Priority) as i16, stop));
+        channel.marks.insert(seq, (says(QosKey::PRIORITY) as i16, stop));
         channel.starts.insert(seq, Timestamp(0).plus_millis(EventQos::read(event).start_ms));
         channel.no_interest += u64::from(!interested);
         if let Some(dedup) = DedupKey::read(event) {
-            let window = Qos::resolve(&[&channel.qos], Property::DedupWindow) as u64;
+            let window = QosKey::DEDUP_WINDOW.resolve(&[&channel.qos]) as u64;
             channel.keys.push((dedup, seq, now));
             channel.keys.retain(|(.., accepted)| accepted.plus_millis(window) > now);
         }

@@ -6,8 +6,8 @@ use super::filters::FilterModel;
 use super::{Answer, Model, ProxyModel, refuse, subjects};
 use crate::machine::{Reply, Target};
 use crate::types::{
-    ChannelId, Code, ConsumerIdentity, Level, Name, Outcome, Property, ProxyId, Qos, QosKey,
-    QosSetting, Rejection, Seq, Side, Start, Subscription, TypePattern,
+    ChannelId, Code, ConsumerIdentity, Level, Name, Outcome, ProxyId, Qos, QosKey, QosSetting,
+    Rejection, Seq, Side, Start, Subscription, TypePattern,
 };
 
 impl Model {
@@ -72,7 +72,7 @@ impl Model {
         if !host.admins.contains_key(&(Side::Consumer, admin.clone())) {
             return Err(refuse(Code::UnknownAdmin));
         }
-        let max = Qos::resolve(&[&host.qos], Property::MaxConsumers) as usize;
+        let max = QosKey::MAX_CONSUMERS.resolve(&[&host.qos]) as usize;
         if max > 0 && members >= max {
             return Err(refuse(Code::TooManyProxies));
         }
@@ -172,26 +172,23 @@ impl Model {
 
         let before = self.inactivities(id);
         let channel = self.channels.get_mut(&id).unwrap();
-        use Property::*;
         let of_suppliers = |(key, _): &QosSetting| {
             matches!(
-                key.property(),
-                Some(
-                    HistoryEvents
-                        | HistoryBytes
-                        | HistoryAge
-                        | Priority
-                        | Timeout
-                        | MaxQueueLength
-                        | MaxQueueBytes
-                        | RejectNewEvents
-                        | MaxSuppliers
-                        | PollInterval
-                        | DedupWindow
-                        | SupplierSchedulingPolicy
-                        | SupplierSchedulingAging
-                        | EventReliability
-                )
+                *key,
+                QosKey::HISTORY_EVENTS
+                    | QosKey::HISTORY_BYTES
+                    | QosKey::HISTORY_AGE
+                    | QosKey::PRIORITY
+                    | QosKey::TIMEOUT
+                    | QosKey::MAX_QUEUE_LENGTH
+                    | QosKey::MAX_QUEUE_BYTES
+                    | QosKey::REJECT_NEW_EVENTS
+                    | QosKey::MAX_SUPPLIERS
+                    | QosKey::POLL_INTERVAL
+                    | QosKey::DEDUP_WINDOW
+                    | QosKey::SUPPLIER_SCHEDULING_POLICY
+                    | QosKey::SUPPLIER_SCHEDULING_AGING
+                    | QosKey::EVENT_RELIABILITY
             )
         };
         let touches =
@@ -204,7 +201,7 @@ impl Model {
             wanted.apply(changes);
             let proxies = self.proxies.values().any(|proxy| proxy.channel == id);
             let lanes = self.lanes.values().any(|lane| lane.channel == id);
-            let will = Qos::resolve(&[&wanted], Property::EventReliability) == 1;
+            let will = QosKey::EVENT_RELIABILITY.resolve(&[&wanted]) == 1;
             let schedules = self.schedules.keys().any(|(channel, _)| *channel == id);
             if will != is && (channel.next_seq() > 1 || proxies || lanes || schedules) {
                 return Err(refuse(Code::NotAllowed));
@@ -302,7 +299,7 @@ impl Model {
         let proxy = &self.proxies[&id];
         let channel = &self.channels[&proxy.channel];
         let admin = &channel.admins[&(Side::Consumer, proxy.admin.clone())].0;
-        Qos::resolve(&[&proxy.qos, admin, &channel.qos], Property::InactivityExpiry) as u64
+        QosKey::INACTIVITY_EXPIRY.resolve(&[&proxy.qos, admin, &channel.qos]) as u64
     }
 
     fn inactivities(&self, channel: ChannelId) -> BTreeMap<ProxyId, u64> {
@@ -328,7 +325,7 @@ impl Model {
     pub(super) fn is_exclusive(&self, id: ProxyId) -> bool {
         let proxy = &self.proxies[&id];
         let admin = &self.channels[&proxy.channel].admins[&(Side::Consumer, proxy.admin.clone())].0;
-        Qos::resolve(&[&proxy.qos, admin], Property::ExclusiveConsumer) == 1
+        QosKey::EXCLUSIVE_CONSUMER.resolve(&[&proxy.qos, admin]) == 1
     }
 
     pub(super) fn hold(&mut self, id: ProxyId, holder: Option<ConsumerIdentity>) -> Answer {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Answer, LaneModel, Model, out_of_sequence, refuse};
 use crate::machine::{LaneTarget, Publish, PublishRun, Published, Reply, events};
 use crate::types::{
-    ChannelId, Code, LaneId, Name, Opener, PayloadKey, Property, Qos, Rejection, Route, Seq, Side,
+    ChannelId, Code, LaneId, Name, Opener, PayloadKey, Qos, QosKey, Rejection, Route, Seq, Side,
 };
 
 impl Model {
@@ -59,7 +59,7 @@ impl Model {
                 let host = &self.channels[&channel];
                 let set = host.admins.get(&(Side::Supplier, admin.clone()));
                 let set = &set.ok_or(refuse(Code::UnknownAdmin))?.0;
-                let max = |qos: &Qos| Qos::resolve(&[qos], Property::MaxSuppliers) as usize;
+                let max = |qos: &Qos| QosKey::MAX_SUPPLIERS.resolve(&[qos]) as usize;
                 let here = || self.lanes.values().filter(|lane| lane.channel == channel);
                 let of_admin = here().filter(|lane| lane.admin == admin).count();
                 let full = |max: usize, lanes: usize| max > 0 && lanes >= max;

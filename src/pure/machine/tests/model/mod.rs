@@ -22,7 +22,7 @@ use crate::leases::JobRecords;
 use crate::machine::{Batch, Command, DeadLetter, DeadLetterCounts, Reply, Schedule, Tally};
 use crate::types::{
     ChannelId, ClusterId, Code, ConsumerIdentity, DedupKey, Delay, EventType, LaneId,
-    MemberCluster, MoveTask, Name, Opener, Outcome, PayloadKey, Property, ProxyId, Qos, QueueName,
+    MemberCluster, MoveTask, Name, Opener, Outcome, PayloadKey, ProxyId, Qos, QosKey, QueueName,
     Rejection, Route, Seq, Side, Subscription, Tenure, Timestamp, TokenDigest, User, Webhook,
     limits,
 };
@@ -206,7 +206,7 @@ fn out_of_sequence(expected: u64) -> Rejection {
 
 impl ChannelModel {
     fn is_best_effort(&self) -> bool {
-        Qos::resolve(&[&self.qos], Property::EventReliability) == 1
+        QosKey::EVENT_RELIABILITY.resolve(&[&self.qos]) == 1
     }
 
     fn new(name: Name, qos: Qos) -> ChannelModel {
@@ -252,15 +252,15 @@ impl ChannelModel {
 
     /// What was history once may be none any more; never the other way round.
     fn trim(&mut self, now: Timestamp) {
-        let value = |property| Qos::resolve(&[&self.qos], property) as u64;
-        let age = value(Property::HistoryAge) * 1000;
+        let value = |property: QosKey| property.resolve(&[&self.qos]) as u64;
+        let age = value(QosKey::HISTORY_AGE) * 1000;
         let mut kept = Tally::default();
         let mut start = self.next_seq();
         for ((_, size), accepted) in self.events.iter().zip(&self.accepted).rev() {
             kept.events += 1;
             kept.bytes += u64::from(*size);
-            if kept.events > value(Property::HistoryEvents)
-                || kept.bytes > value(Property::HistoryBytes)
+            if kept.events > value(QosKey::HISTORY_EVENTS)
+                || kept.bytes > value(QosKey::HISTORY_BYTES)
                 || (age > 0 && accepted.0 + age <= now.0)
             {
                 break;
@@ -313,11 +313,11 @@ impl ChannelModel {
     /// For an event that has passed so many clusters.
     fn is_full(&self, pending: Tally, size: u32, passed: usize) -> bool {
         let times = 1 + passed as u64;
-        let value = |property| Qos::resolve(&[&self.qos], property) as u64;
-        let length = value(Property::MaxQueueLength);
+        let value = |property: QosKey| property.resolve(&[&self.qos]) as u64;
+        let length = value(QosKey::MAX_QUEUE_LENGTH);
         let long =
-            length > 0 && value(Property::RejectNewEvents) == 1 && pending.events >= length * times;
-        long || pending.bytes + u64::from(size) > value(Property::MaxQueueBytes) * times
+            length > 0 && value(QosKey::REJECT_NEW_EVENTS) == 1 && pending.events >= length * times;
+        long || pending.bytes + u64::from(size) > value(QosKey::MAX_QUEUE_BYTES) * times
     }
 
     fn has_crossed(&self, route: &Route) -> bool {

@@ -6,7 +6,7 @@ use crate::machine::{
     DeadLetter, DeadLetterEffect, DeadLetterRun, ReplayTo, Reply, Settle, Settled,
 };
 use crate::types::{
-    ChannelId, Code, Delay, Outcome, Property, ProxyId, Qos, Rejection, Seq, SeqRange, SeqRanges,
+    ChannelId, Code, Delay, Outcome, ProxyId, Qos, QosKey, Rejection, Seq, SeqRange, SeqRanges,
     limits,
 };
 
@@ -79,7 +79,7 @@ impl Model {
         let id = match found.map(|(id, _)| *id) {
             Some(id) => id,
             None => {
-                let history = [(Property::HistoryEvents, 0), (Property::HistoryBytes, 0)];
+                let history = [(QosKey::HISTORY_EVENTS, 0), (QosKey::HISTORY_BYTES, 0)];
                 self.add_channel(name, Qos::from(history))
             }
         };

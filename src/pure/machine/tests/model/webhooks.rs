@@ -2,7 +2,7 @@
 
 use super::{Answer, Model, refuse};
 use crate::machine::{Command, Reply, Target, WebhookUpdate};
-use crate::types::{Code, Property, ProxyId, Qos, Side, Webhook};
+use crate::types::{Code, ProxyId, Qos, QosKey, Side, Webhook};
 
 impl Model {
     pub(super) fn create_webhook_proxy(&mut self, command: &Command) -> Answer {
@@ -68,8 +68,8 @@ impl Model {
         }
         let channel = &self.channels[&proxy.channel];
         let (of_admin, _) = &channel.admins[&(Side::Consumer, proxy.admin.clone())];
-        let delays = (Property::RedeliveryDelay, "250ms/1s/2s/5s/15s/1m/5m");
-        for (property, value) in [delays, (Property::OrderByKey, "true")] {
+        let delays = (QosKey::REDELIVERY_DELAY, "250ms/1s/2s/5s/15s/1m/5m");
+        for (property, value) in [delays, (QosKey::ORDER_BY_KEY, "true")] {
             if proxy
                 .qos
                 .get(property)
@@ -77,7 +77,7 @@ impl Model {
                 .or(channel.qos.get(property))
                 .is_none()
             {
-                proxy.qos.set(property, Qos::parse(property, value).unwrap());
+                proxy.qos.set(property, property.parse_value(value).unwrap());
             }
         }
     }

@@ -7,7 +7,7 @@ use crate::core::delivery::testing::SEQUENCE_BLOCK;
 use crate::core::dispatch::StateView;
 use crate::core::machine::{Command, LaneTarget, Publish, Reply, Settle, SettlePart, Target};
 use crate::types::{
-    ChannelId, Code, ConsumerIdentity, LaneId, Name, Opener, Outcome, Property, ProxyId, Qos,
+    ChannelId, Code, ConsumerIdentity, LaneId, Name, Opener, Outcome, ProxyId, Qos, QosKey,
     Rejection, SeqRange, SeqRanges, Start, limits,
 };
 
@@ -22,7 +22,7 @@ impl Rig {
         let facts = FakeCluster::new();
         let name = Name::new("ticks").unwrap();
         let mut qos = Qos::default();
-        qos.set(Property::EventReliability, Some(1));
+        qos.set(QosKey::EVENT_RELIABILITY, Some(1));
         let created = facts.apply(Command::CreateChannel { name, qos });
         let Reply::ChannelCreated { channel } = created else { panic!("{created:?}") };
         Rig { cluster: BestEffort::new(facts.clone()), facts, channel }
@@ -169,8 +169,8 @@ fn memory_is_given_back() {
 fn whoever_holds_a_proxy_is_known_at_once() {
     let rig = Rig::new();
     let proxy = rig.proxy();
-    let changes = vec![(Property::ExclusiveConsumer, Some(1))];
-    rig.facts.apply(Command::SetQos { target: Target::Proxy(proxy), changes });
+    let settings = vec![(QosKey::EXCLUSIVE_CONSUMER, Some(1))];
+    rig.facts.apply(Command::ChangeQos { target: Target::Proxy(proxy), settings });
     assert_eq!(rig.cluster.read_pair(|machines| machines.proxy(proxy)).unwrap().holder, None);
     let holder = Some(ConsumerIdentity { client: 5, consumer: 6 });
     let held = rig.submit(Command::Hold { proxy, holder });
@@ -272,8 +272,8 @@ fn a_lane_in_use_does_not_expire() {
     };
     rig.facts.time().advance(limits::LANE_IDLE_MS);
     rig.publish((lane, epoch), 1, &["a"]);
-    let changes = vec![(Property::MaxSuppliers, Some(9))];
-    rig.facts.apply(Command::SetQos { target: Target::Channel(rig.channel), changes });
+    let settings = vec![(QosKey::MAX_SUPPLIERS, Some(9))];
+    rig.facts.apply(Command::ChangeQos { target: Target::Channel(rig.channel), settings });
     rig.facts.time().advance(limits::LANE_IDLE_MS - 1);
     assert_eq!(expired(), [], "the facts know of its opening alone, memory knows more");
     rig.facts.time().advance(1);
@@ -284,8 +284,8 @@ fn a_lane_in_use_does_not_expire() {
 fn reliability_is_chosen_while_the_channel_is_new() {
     let rig = Rig::new();
     let set = |value| {
-        let changes = vec![(Property::EventReliability, value)];
-        rig.facts.apply(Command::SetQos { target: Target::Channel(rig.channel), changes })
+        let settings = vec![(QosKey::EVENT_RELIABILITY, value)];
+        rig.facts.apply(Command::ChangeQos { target: Target::Channel(rig.channel), settings })
     };
     assert!(matches!(set(Some(0)), Reply::Changed { .. }));
     assert!(matches!(set(Some(1)), Reply::Changed { .. }));

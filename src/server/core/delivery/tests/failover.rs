@@ -144,7 +144,7 @@ fn a_settlement_is_proposed_with_the_lease_of_its_pull_after_the_records_in_flig
 
 #[test]
 fn a_consumer_that_does_not_return_holds_its_events_for_seconds() {
-    let (mut rig, ..) = crashed_after(RECORDED_MS, Qos::from([(Property::AckWait, 3_600_000)]));
+    let (mut rig, ..) = crashed_after(RECORDED_MS, Qos::from([(QosKey::ACK_WAIT, 3_600_000)]));
     assert_eq!(rig.after(limits::CLAIM_WAIT_MS - 1), [(2, 2, 1)]);
     assert_eq!(rig.after(1), [(2, 1, 2)]);
 }
@@ -157,7 +157,7 @@ fn the_loss_of_a_relay_lengthens_no_lease_on_a_connection_that_was_silent() {
         (3_600_000, false, limits::CLAIM_WAIT_MS),
         (3_600_000, true, limits::CLAIM_WAIT_MS),
     ] {
-        let qos = Qos::from([(Property::AckWait, ack_wait_ms)]);
+        let qos = Qos::from([(QosKey::ACK_WAIT, ack_wait_ms)]);
         let (mut rig, proxy) = Rig::recording(qos, &["a"]);
         rig.join(1, proxy, ONE);
         assert_eq!(rig.run().0, [(1, 1, 1)]);
@@ -244,7 +244,7 @@ fn an_event_that_its_consumer_does_not_claim_goes_again_at_once() {
 /// With one attempt, every failure that is counted makes a dead letter.
 #[test]
 fn under_max_deliveries_only_a_lease_that_ends_without_a_claim_is_a_failed_attempt() {
-    let once = || Qos::from([(Property::MaxDeliveries, 1)]);
+    let once = || Qos::from([(QosKey::MAX_DELIVERIES, 1)]);
     let letters = |rig: &Rig, proxy| {
         let counts =
             |machine: &crate::core::machine::Machine| *machine.proxy(proxy).unwrap().counts();
@@ -287,7 +287,7 @@ fn a_lease_without_a_record_stays_with_a_consumer_that_claims_it_first() {
 
 #[test]
 fn an_inherited_lease_counts_towards_max_in_flight() {
-    let (mut rig, proxy, _) = crashed_after(RECORDED_MS, Qos::from([(Property::MaxInFlight, 1)]));
+    let (mut rig, proxy, _) = crashed_after(RECORDED_MS, Qos::from([(QosKey::MAX_IN_FLIGHT, 1)]));
     assert_eq!(rig.run().0, []);
     rig.settle(settle(1, proxy, &[1]));
     assert_eq!(rig.run().0, [(2, 2, 1)]);

@@ -268,7 +268,7 @@ fn priority_order_holds_over_a_backlog_of_several_jobs() {
         Event { priority: 9, ..event(Some(0)) },
         Event { priority: 5, ..event(Some(1)) },
     ]);
-    let proxy = rig.proxy("p", "n = 1", Qos::from([(Property::OrderPolicy, 2)]));
+    let proxy = rig.proxy("p", "n = 1", Qos::from([(QosKey::ORDER_POLICY, 2)]));
     rig.rig.attach(1, Attachment::Durable(proxy), Mode::Push { events: 2, bytes: 1 << 20 });
     rig.run();
     assert_eq!(rig.take_delivered(), [limits::FILTER_JOB_EVENTS_MAX as Seq + 2, 1]);
@@ -277,7 +277,7 @@ fn priority_order_holds_over_a_backlog_of_several_jobs() {
 #[test]
 fn a_proxy_that_waits_for_its_filter_has_no_timer_due() {
     let mut rig = Filtering::new();
-    let qos = Qos::from([(Property::OrderPolicy, 2), (Property::RateLimit, 1)]);
+    let qos = Qos::from([(QosKey::ORDER_POLICY, 2), (QosKey::RATE_LIMIT, 1)]);
     let proxy = rig.proxy("p", "n = 1", qos);
     rig.rig.attach(1, Attachment::Durable(proxy), PUSH);
     rig.publish(&numbered([1, 1]));
@@ -293,7 +293,7 @@ fn a_proxy_that_waits_for_its_filter_has_no_timer_due() {
 #[test]
 fn limits_and_stop_times_apply_only_to_events_that_pass() {
     let mut rig = Filtering::new();
-    let proxy = rig.proxy("p", "n = 1", Qos::from([(Property::MaxEventsPerConsumer, 2)]));
+    let proxy = rig.proxy("p", "n = 1", Qos::from([(QosKey::MAX_EVENTS_PER_CONSUMER, 2)]));
     let stopping = |n| Event { timeout_ms: 1, ..event(Some(n)) };
     rig.publish(&[stopping(1), stopping(0)]);
     rig.publish(&numbered([1, 0, 0, 0, 1, 0, 0, 1]));
@@ -351,7 +351,7 @@ fn a_plain_subscriber_gets_what_passes_and_hears_of_errors() {
 #[test]
 fn purged_events_leave_the_window() {
     let mut rig = Filtering::new();
-    let proxy = rig.proxy("p", "n = 1", Qos::from([(Property::MaxInFlight, 1)]));
+    let proxy = rig.proxy("p", "n = 1", Qos::from([(QosKey::MAX_IN_FLIGHT, 1)]));
     rig.rig.attach(1, Attachment::Durable(proxy), PUSH);
     rig.publish(&numbered([1, 1]));
     rig.run();

@@ -83,7 +83,7 @@ fn what_is_at_nobody_can_be_given_up_but_not_held() {
 fn a_dead_letter_tells_how_often_its_event_was_delivered() {
     for (max, counted) in [(0, 2), (5, 2)] {
         let mut rig = Rig::new();
-        let proxy = rig.proxy(Qos::from([(Property::MaxDeliveries, max)]));
+        let proxy = rig.proxy(Qos::from([(QosKey::MAX_DELIVERIES, max)]));
         rig.publish(&["a"]);
         rig.attach(1, Attachment::Durable(proxy), PUSH);
         rig.run();
@@ -117,7 +117,7 @@ impl Rig {
 #[test]
 fn a_released_event_goes_again_without_a_failed_attempt() {
     let mut rig = Rig::new();
-    let proxy = rig.proxy(Qos::from([(Property::MaxDeliveries, 1)]));
+    let proxy = rig.proxy(Qos::from([(QosKey::MAX_DELIVERIES, 1)]));
     rig.publish(&["a"]);
     rig.attach(1, Attachment::Durable(proxy), PUSH);
     rig.run();
@@ -153,7 +153,7 @@ fn a_token_of_an_unknown_proxy_is_refused_whatever_it_says() {
 #[test]
 fn a_puller_that_leaves_can_release_while_an_older_one_of_its_client_stays() {
     let mut rig = Rig::new();
-    let proxy = rig.proxy(Qos::from([(Property::MaxDeliveries, 1)]));
+    let proxy = rig.proxy(Qos::from([(QosKey::MAX_DELIVERIES, 1)]));
     rig.publish(&["a"]);
     let [older, newer] = [7, 8].map(|handle| ConsumerId { session: SessionId(1), handle });
     for consumer in [older, newer] {

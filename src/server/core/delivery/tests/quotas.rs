@@ -4,7 +4,7 @@ use super::super::testing::{FakeCluster, block};
 use super::super::{BestEffort, Cluster};
 use crate::core::machine::{Command, LaneTarget, Machine, Publish, Reply, Transact, TransactionId};
 use crate::types::{
-    ChannelId, Code, LaneId, Name, Opener, Property, Qos, QuotaSpec, Rejection, Start,
+    ChannelId, Code, LaneId, Name, Opener, Qos, QosKey, QuotaSpec, Rejection, Start,
 };
 
 type Lane = (ChannelId, LaneId);
@@ -40,7 +40,7 @@ impl Rig {
     fn lane(&self, name: &str, best_effort: bool) -> Lane {
         let name = Name::new(name).unwrap();
         let mut qos = Qos::default();
-        qos.set(Property::EventReliability, best_effort.then_some(1));
+        qos.set(QosKey::EVENT_RELIABILITY, best_effort.then_some(1));
         let created = self.log.apply(Command::CreateChannel { name: name.clone(), qos });
         let Reply::ChannelCreated { channel } = created else { panic!("{created:?}") };
         self.log.apply(Command::CreateProxy {

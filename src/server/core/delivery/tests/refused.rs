@@ -48,7 +48,7 @@ impl Rig {
     /// which is under way.
     fn at_the_last_delivery(max_deliveries: u32) -> (Rig, ProxyId) {
         let mut rig = Rig::new();
-        let proxy = rig.proxy(Qos::from([(Property::MaxDeliveries, max_deliveries.into())]));
+        let proxy = rig.proxy(Qos::from([(QosKey::MAX_DELIVERIES, max_deliveries.into())]));
         rig.publish(&["poison"]);
         rig.attach(1, Attachment::Durable(proxy), PUSH);
         assert_eq!(rig.deliveries(), [(1, 1, 1)]);
@@ -257,7 +257,7 @@ fn a_change_of_tenure_drops_what_was_to_be_proposed_again() {
 #[test]
 fn what_waits_for_room_is_bounded_and_more_is_refused() {
     let mut rig = Rig::new();
-    let proxy = rig.proxy(Qos::from([(Property::MaxInFlight, 10)]));
+    let proxy = rig.proxy(Qos::from([(QosKey::MAX_IN_FLIGHT, 10)]));
     let count = 2 * (limits::SETTLING_RANGES_MAX as u64 + 10);
     (0..count).step_by(1000).for_each(|_| rig.publish(&["x"; 1000]));
     rig.refusing = Some(full);

@@ -8,8 +8,8 @@ use crate::core::dispatch::Attachment;
 use crate::core::machine::{Command, Reply};
 use crate::core::session::{Effect, MachineView, Pending, Session, SessionParams};
 use crate::types::{
-    ClusterId, Code, Event, LaneId, Name, Opener, Property, ProxyId, Qos, Rejection, Route,
-    SeqRange, SeqRanges, Start, Tenure, limits,
+    ClusterId, Code, Event, LaneId, Name, Opener, ProxyId, Qos, QosKey, Rejection, Route, SeqRange,
+    SeqRanges, Start, Tenure, limits,
 };
 use crate::wire::{
     Attach, AttachTarget, ClientMessage, Credit, Detach, EventsBlockBuilder, FlowMode, LaneTarget,
@@ -378,7 +378,7 @@ fn dead_letter_channels_take_no_lanes() {
 #[test]
 fn a_durable_consumer_is_made_once_and_answered_before_it_is_served() {
     let mut rig = Rig::new();
-    let limited = Qos::from([(Property::MaxDeliveries, 2)]);
+    let limited = Qos::from([(QosKey::MAX_DELIVERIES, 2)]);
     assert_eq!(rig.say(durable(limited.clone())), []);
     let effects = rig.reply();
     let [
@@ -397,7 +397,7 @@ fn a_durable_consumer_is_made_once_and_answered_before_it_is_served() {
         assert_eq!(effects.len(), 2, "no command for one that exists");
         rig.say(Detach { consumer: 8 });
     }
-    let other = Qos::from([(Property::MaxDeliveries, 3)]);
+    let other = Qos::from([(QosKey::MAX_DELIVERIES, 3)]);
     rig.say(Attach { consumer: 9, ..durable(other) });
     assert_eq!(failed(&rig.reply()), Code::ProxyExists);
     assert_eq!(

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::client::{Node, acks, push};
 use crate::core::session::End;
 use crate::types::{
-    Code, Name, Opener, Property, Qos, Rejection, SeqRange, SeqRanges, Start, limits,
+    Code, Name, Opener, Qos, QosKey, Rejection, SeqRange, SeqRanges, Start, limits,
 };
 use crate::wire::{
     AttachTarget, Credit, Detach, FlowMode, LaneTarget, Nack, OpenLane, Ping, Pong, Pull,
@@ -89,7 +89,7 @@ async fn deliveries_of_a_durable_proxy_say_how_far_it_is() {
 async fn nacked_and_expired_deliveries_come_again_and_end_as_dead_letters() {
     let node = Node::new();
     let (mut supplier, mut consumer) = (node.client(), node.client());
-    let qos = Qos::from([(Property::AckWait, 1000), (Property::MaxDeliveries, 3)]);
+    let qos = Qos::from([(QosKey::ACK_WAIT, 1000), (QosKey::MAX_DELIVERIES, 3)]);
     let proxy = consumer.attach(qos, push(100)).await;
     let lane = supplier.open_lane().await;
     supplier.publish(lane, 1, &["poison"]).await;

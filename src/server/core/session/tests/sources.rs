@@ -8,7 +8,7 @@ use crate::core::machine::{Command, Target};
 use crate::core::session::Effect;
 use crate::core::session::MachineView;
 use crate::types::Name;
-use crate::types::{Code, LaneId, Property, Side, limits};
+use crate::types::{Code, LaneId, QosKey, Side, limits};
 use crate::wire::{LaneTarget, Poll, Polled, Serve, ServerMessage};
 
 const MS: Duration = Duration::from_millis(1);
@@ -25,8 +25,8 @@ impl Rig {
         self.effects().into_iter().map(poll).collect()
     }
 
-    fn change(&mut self, target: Target, property: Property, value: i64) {
-        self.cluster.apply(Command::SetQos { target, changes: vec![(property, Some(value))] });
+    fn change(&mut self, target: Target, property: QosKey, value: i64) {
+        self.cluster.apply(Command::ChangeQos { target, settings: vec![(property, Some(value))] });
     }
 
     fn source(&mut self) -> (LaneId, u32) {
@@ -70,13 +70,13 @@ fn interval_and_batch_are_properties_that_change_live() {
     let mut rig = Rig::new();
     let lane = rig.source();
     let channel = rig.cluster.read(crate::core::delivery::testing::default_channel);
-    rig.change(Target::Channel(channel), Property::PollInterval, 40);
-    rig.change(Target::Lane(lane.0), Property::MaximumBatchSize, 2);
+    rig.change(Target::Channel(channel), QosKey::POLL_INTERVAL, 40);
+    rig.change(Target::Lane(lane.0), QosKey::MAXIMUM_BATCH_SIZE, 2);
     assert_eq!(rig.polls_at(MS)[0].most, 2);
     rig.polled(lane, 1, 1);
     assert_eq!(rig.session.next_poll(), Some(41 * MS));
     let admin = Target::Admin(channel, Side::Supplier, Name::default_admin());
-    rig.change(admin, Property::PollInterval, 7);
+    rig.change(admin, QosKey::POLL_INTERVAL, 7);
     assert_eq!(rig.polls_at(41 * MS).len(), 1);
     rig.polled(lane, 2, 2);
     assert_eq!(rig.polls_at(41 * MS).len(), 1, "a full batch of 2");
@@ -98,11 +98,11 @@ fn nobody_is_polled_for_what_there_is_no_room_for() {
     let channel = rig.cluster.read(crate::core::delivery::testing::default_channel);
     rig.say(super::protocol::durable(Default::default()));
     rig.reply();
-    rig.change(Target::Channel(channel), Property::MaxQueueLength, 1);
+    rig.change(Target::Channel(channel), QosKey::MAX_QUEUE_LENGTH, 1);
     rig.say(publish(lane, 1, &["a"]));
     rig.reply();
     assert_eq!(rig.polls_at(MS + retry), []);
-    rig.change(Target::Channel(channel), Property::MaxQueueLength, 0);
+    rig.change(Target::Channel(channel), QosKey::MAX_QUEUE_LENGTH, 0);
     // What it gave is not answered yet, and fills the lane.
     assert_eq!(rig.polls_at(MS + 2 * retry).len(), 1);
     let full = vec!["x"; limits::FRAME_EVENTS_MAX];

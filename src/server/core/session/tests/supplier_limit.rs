@@ -4,7 +4,7 @@ use super::protocol::{Rig, durable, failed, open, volatile};
 use crate::core::delivery::Cluster;
 use crate::core::machine::{Command, Target};
 use crate::core::session::Effect;
-use crate::types::{Code, LaneId, Name, Opener, Property, Qos, Side, Start};
+use crate::types::{Code, LaneId, Name, Opener, Qos, QosKey, Side, Start};
 use crate::wire::{
     Attach, AttachTarget, CloseLane, Detach, FlowMode, LaneTarget, OpenLane, ServerMessage,
 };
@@ -16,7 +16,7 @@ fn nodes() -> [Rig; 2] {
         let rig = Rig::new();
         let target = target(rig.cluster.read(|facts| facts.channels().next().unwrap().id()));
         rig.cluster
-            .apply(Command::SetQos { target, changes: vec![(Property::MaxSuppliers, Some(1))] });
+            .apply(Command::ChangeQos { target, settings: vec![(QosKey::MAX_SUPPLIERS, Some(1))] });
         rig
     })
 }
@@ -91,7 +91,8 @@ fn attach(rig: &mut Rig, attach: Attach) -> Result<(), Code> {
 fn plain_subscribers_and_durable_proxies_share_the_places_of_consumers() {
     let mut rig = Rig::new();
     let target = Target::Channel(rig.cluster.read(|facts| facts.channels().next().unwrap().id()));
-    rig.cluster.apply(Command::SetQos { target, changes: vec![(Property::MaxConsumers, Some(1))] });
+    rig.cluster
+        .apply(Command::ChangeQos { target, settings: vec![(QosKey::MAX_CONSUMERS, Some(1))] });
     let (plain, named) = (|| volatile(FlowMode::Pull), || durable(Qos::default()));
     attach(&mut rig.beside(2), plain()).unwrap();
     attach(&mut rig, plain()).expect("the other one has gone with its connection");

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::core::machine::{Batch, LaneTarget};
-use crate::types::{NodeId, OnFilterError, Opener, Property, Qos, QosSource, Start, Timestamp};
+use crate::types::{NodeId, OnFilterError, Opener, Qos, QosKey, QosSource, Start, Timestamp};
 
 /// A machine with the admin `fast` and its proxy `p` in the default channel.
 struct Rig {
@@ -58,22 +58,22 @@ impl Rig {
         self.machine.apply_batch(self.index, &batch).remove(0)
     }
 
-    fn set(&mut self, level: Level, key: impl Into<QosKey>, value: Option<i64>) {
+    fn set(&mut self, level: Level, key: QosKey, value: Option<i64>) {
         let target = ResolvedTarget::new(&self.machine, &target(level)).unwrap().target();
-        cut(self.apply(set_command(target, &[(key.into(), value).into()]))).unwrap();
+        cut(self.apply(set_command(target, &[(key, value).into()]))).unwrap();
     }
 
-    fn report(&self, level: Level, property: Property) -> PropertyReport {
+    fn report(&self, level: Level, key: QosKey) -> PropertyReport {
         let report = qos_report(&self.machine, &target(level)).unwrap();
         assert_eq!(report.level, level);
-        report.properties.into_iter().find(|line| line.property == property).unwrap()
+        report.properties.into_iter().find(|line| QosKey::from(line.property) == key).unwrap()
     }
 }
 
 #[test]
 fn each_level_says_what_it_has_and_what_it_inherits() {
     let mut rig = Rig::new();
-    let order = Property::OrderPolicy;
+    let order = QosKey::ORDER_POLICY;
     let word = |text: &str| PropertyValue::Word(text.into());
     let bare = rig.report(Level::Proxy, order);
     assert_eq!((bare.own, bare.effective), (None, word("any")));
@@ -134,7 +134,7 @@ fn only_an_added_property_needs_the_new_command() {
         let entries: Vec<_> = settings.into_iter().map(QosEntry::from).collect();
         set_command(machine::Target::Channel(channel), &entries)
     };
-    let (old, new) = ((Property::AckWait.into(), Some(5)), (QosKey::ON_FILTER_ERROR, None));
+    let (old, new) = ((QosKey::ACK_WAIT, Some(5)), (QosKey::ON_FILTER_ERROR, None));
     assert!(matches!(command(vec![old]), Command::SetQos { .. }));
     assert!(matches!(command(vec![old, new]), Command::ChangeQos { .. }));
     assert_eq!(new.0.since(), FILTERS_SINCE);
@@ -146,8 +146,7 @@ fn only_what_can_be_set_on_a_level_is_told_of_it() {
     for level in [Level::Channel, Level::Admin, Level::Proxy] {
         let report = qos_report(&rig.machine, &target(level)).unwrap();
         let told: Vec<_> = report.properties.iter().map(|line| line.property).collect();
-        let settable = Property::all().iter().filter(|spec| spec.levels.contains(&level));
-        assert_eq!(told, settable.map(|spec| spec.property).collect::<Vec<_>>());
+        assert_eq!(told, QosKey::at(level).filter_map(QosKey::property).collect::<Vec<_>>());
     }
 }
 
@@ -178,7 +177,7 @@ fn a_spec_is_parsed_whole_or_rejected_with_all_its_faults() {
     let changes = parse_settings(Level::Proxy, &good, "proxy 'p'").unwrap();
     assert_eq!(
         changes.iter().map(QosEntry::setting).collect::<Vec<_>>(),
-        [(Property::OrderPolicy.into(), Some(2)), (Property::Timeout.into(), None)]
+        [(QosKey::ORDER_POLICY, Some(2)), (QosKey::TIMEOUT, None)]
     );
 
     let bad = spec(&[("colour", "red"), ("max_queue_length", "inherit"), ("timeout", "-1")]);

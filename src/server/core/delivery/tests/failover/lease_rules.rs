@@ -90,7 +90,7 @@ fn a_strict_ack_counts_after_a_failover_and_can_be_repeated() {
 #[test]
 fn a_lenient_touch_resumes_an_ended_lease_and_costs_no_attempt() {
     for (before, after) in [(false, false), (false, true), (true, false), (true, true)] {
-        let mut job = Job::running(Qos::from([(Property::MaxDeliveries, 2)]));
+        let mut job = Job::running(Qos::from([(QosKey::MAX_DELIVERIES, 2)]));
         job.end_lease(before);
         assert_eq!(job.touch(Native, HOUR_MS), Err(Code::LeaseEnded));
         assert_eq!(job.touch(Lenient, 0), Ok(()));

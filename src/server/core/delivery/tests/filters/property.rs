@@ -40,10 +40,10 @@ impl World {
         let (mut rig, mut random) = (Filtering::new(), fastrand::Rng::with_seed(seed));
         let proxy = |index| {
             let qos = Qos::from([
-                (Property::OrderPolicy, random.i64(1..=3)),
-                (Property::OrderByKey, random.i64(0..=1)),
-                (Property::MaxInFlight, random.i64(1..=8)),
-                (Property::AckWait, 86_400_000),
+                (QosKey::ORDER_POLICY, random.i64(1..=3)),
+                (QosKey::ORDER_BY_KEY, random.i64(0..=1)),
+                (QosKey::MAX_IN_FLIGHT, random.i64(1..=8)),
+                (QosKey::ACK_WAIT, 86_400_000),
             ]);
             let id = rig.proxy(&format!("p{index}"), &text(0), qos);
             let (pending, acked) = (BTreeSet::new(), BTreeSet::new());
