@@ -46,7 +46,7 @@ impl Attachment {
         types: Subscription,
     ) -> Result<Attachment, Rejection> {
         // The operator never changes these properties.
-        qos.change(&[
+        qos.apply(&[
             (QosKey::ACK_WAIT, Some(spec.ack_wait_ms as i64)),
             (QosKey::MAX_DELIVERIES, Some(spec.max_deliveries.into())),
             (QosKey::MAX_IN_FLIGHT, Some(spec.max_in_flight.into())),

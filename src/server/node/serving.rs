@@ -192,7 +192,6 @@ impl RunningNode {
             net,
             env: env.clone(),
             cluster: identity.cluster,
-            token,
             incarnation: identity.incarnation,
             local: Arc::new(health.clone()),
             suppliers: node.sessions.suppliers.clone(),

@@ -175,7 +175,7 @@ impl<'de> Deserialize<'de> for QosKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{OnFilterError, Property};
+    use crate::OnFilterError;
 
     const KEY: QosKey = QosKey::ON_FILTER_ERROR;
 
@@ -246,8 +246,8 @@ mod tests {
     }
 
     #[test]
-    fn an_added_property_is_encoded_like_the_others_and_hidden_from_property_methods() {
-        let mut qos = Qos::from([(Property::OrderPolicy, 2)]);
+    fn an_added_property_is_encoded_like_the_others() {
+        let mut qos = Qos::from([(QosKey::ORDER_POLICY, 2)]);
         let released = qos.clone();
         qos.apply(&[OnFilterError::DeadLetter.setting()]);
         let json = r#"{"order_policy":"priority","on_filter_error":"dead_letter"}"#;
@@ -257,7 +257,6 @@ mod tests {
         assert_eq!(postcard::to_stdvec(&qos).unwrap(), bytes);
         assert_eq!(postcard::from_bytes::<Qos>(&bytes).unwrap(), qos);
 
-        assert!(qos.iter().eq(released.iter()));
         assert_eq!((released.since(), qos.since()), (0, 13));
         assert_eq!(QosKey::since_of(qos.to_spec().keys()), 13);
         qos.retain_known(13);

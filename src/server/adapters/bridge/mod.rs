@@ -46,5 +46,5 @@ mod window;
 pub(crate) use members::known_members;
 pub(crate) use peer::{admin_of_peer, ask_peer, running_importer};
 pub(crate) use status::Observed;
-pub use status::{BridgeCounts, BridgeState, BridgeStatus, LegBacklog, LegState, StatusTable};
+pub use status::{BridgeState, BridgeStatus, LegState, StatusTable};
 pub use supervisor::{Describe, Handle, Options, supervise};

@@ -97,7 +97,7 @@ impl TestCluster {
             event_bytes_max: self.event_bytes_max as usize,
             shutdown: self.stopping.clone(),
         };
-        session::serve(reader, writer, &hello, options).await;
+        session::serve_as(reader, writer, &hello, None, options).await;
     }
 
     /// Waits until the state machine satisfies `wanted`.

@@ -48,18 +48,8 @@ debug_without_token!(Relay<N> { net, node, cluster, incarnation });
 impl<N: Net> Relay<N> {
     /// Relays the client's connection to `leader` until either end closes it or `leadership` no
     /// longer names that leader. The client's hello has been read but not answered. A client that
-    /// insists on a direct connection is refused with the leader's address.
-    pub async fn carry<S: ByteStream, E: Runtime>(
-        &self,
-        env: &E,
-        leadership: &Watch<Leadership>,
-        leader: &Member,
-        client: (Hello, Reader<S>, Writer<S>),
-    ) {
-        self.carry_from(env, leadership, leader, client, None).await;
-    }
-
-    /// Like [`Relay::carry`], and tells the leader where the client is.
+    /// insists on a direct connection is refused with the leader's address. The leader is told where the
+    /// client is.
     pub(crate) async fn carry_from<S: ByteStream, E: Runtime>(
         &self,
         env: &E,

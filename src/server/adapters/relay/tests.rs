@@ -52,7 +52,7 @@ fn scene_of(hello: Hello) -> Scene {
     let ended = tokio::spawn(async move {
         let (reader, writer) = split(there, limits::FRAME_BYTES_MAX);
         let client = (hello, reader, writer);
-        relay.carry(&TokioRuntime::new(), &watched, &member(2), client).await;
+        relay.carry_from(&TokioRuntime::new(), &watched, &member(2), client, None).await;
     });
     Scene { net, leadership, client: split(here, limits::FRAME_BYTES_MAX), ended }
 }

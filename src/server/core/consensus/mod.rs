@@ -56,6 +56,7 @@ mod timings;
 
 pub use changes::Changes;
 pub use disk::monitor::SpaceOptions;
+#[cfg(test)]
 pub use disk::space::DiskSpace;
 pub(crate) use divergence::KeyEntry;
 pub(crate) use election::participation::Participation;
@@ -66,7 +67,7 @@ pub use error::{MembershipError, ProposeError, StartError};
 pub use member::{Leadership, Member, MemberInfo, ReplicaStatus, Role, SnapshotCounts};
 pub use payload::lookup::PayloadError;
 pub use payload::scrub::Pace;
-pub use peer::serve::{PeerError, serve_peer};
+pub use peer::serve::serve_peer;
 pub(crate) use peer::versions::needs_version;
 pub use raft::config::{RaftRuntime, Timing};
 pub(crate) use replica::PageCounts;
@@ -74,5 +75,4 @@ pub(crate) use replica::PageError;
 pub(crate) use replica::RoundTrip;
 pub use replica::{Options, Replica, start};
 pub use route::{ClientRoute, LEADER_WAIT, route};
-pub use shared_state::Audit;
 pub use timings::{Timings, TimingsPoll, TimingsRecorder, Waits};

@@ -59,11 +59,10 @@ mod tests;
 
 pub use aqueduct_pure::machine_pair::MachinePair;
 pub use best_effort::BestEffort;
-pub use cluster::{Changes, Cluster, Done};
+pub use cluster::Cluster;
 pub(crate) use consumers::{ConsumerSource, SessionConsumers};
 pub(crate) use copy::StateCopy;
 pub(crate) use cron::Blocked;
-pub use driver::{Driver, Output};
 pub use handle::{Connection, Handle, ProxyStats, Stats};
 pub use jobs::committed_cancellation;
 pub use outbox::{Heads, Outbox, Outgoing};

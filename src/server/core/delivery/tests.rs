@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::driver::{Driver, Output};
 use super::sweep::Sweep;
 use super::testing::{FakeCluster, block, default_channel};
-use super::{Cluster, ConsumerId, Driver, MachinePair, Output, Request, SessionId};
+use super::{Cluster, ConsumerId, MachinePair, Request, SessionId};
 use crate::core::dispatch::{Attachment, Departure, Mode};
 use crate::core::machine::{Command, LaneTarget, Publish, Reply, Target};
 use crate::types::{

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! [`Session`] does no I/O: it validates every client message, tracks open lanes and attached
-//! consumers, and turns replies into answers. [`serve()`] runs it as one task per client, which reads
+//! consumers, and turns replies into answers. [`serve_as`] runs it as one task per client, which reads
 //! frames, proposes commands, loads payloads and writes frames.
 //!
 //! Invariants:
@@ -53,14 +53,7 @@ mod writer;
 mod tests;
 
 pub use authz::Caller;
-pub use machine_view::MachineView;
-pub use protocol::{Effect, Pending, Session, SessionParams};
-pub use refusals::{Refusals, Refused, unknown_member_cluster};
-pub use serve::{End, Options, serve, serve_as};
+pub use refusals::{Refusals, unknown_member_cluster};
+pub use serve::{End, Options, serve_as};
 pub use subscriber_limit::SubscriberCount;
-pub use supplier_limit::SupplierKey;
-pub use suppliers::{Connected, Suppliers};
-pub use view::{
-    ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
-    check_version,
-};
+pub use suppliers::Suppliers;

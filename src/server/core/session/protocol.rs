@@ -275,6 +275,7 @@ impl Session {
 
     /// Takes the effects since the last call. The pending answers of each lane are merged.
     /// Requests of protocol version 14 are left out.
+    #[cfg(test)]
     pub fn take_effects(&mut self) -> Vec<Effect> {
         let effect = |step| if let Step::Effect(effect) = step { Some(effect) } else { None };
         self.take_steps().into_iter().filter_map(effect).collect()

@@ -58,24 +58,8 @@ pub enum End {
     Closed(Rejection),
 }
 
-/// Serves a client whose handshake was `hello`, until either side ends the session.
-pub async fn serve<R, W, C, E>(
-    reader: FrameReader<R>,
-    frames: FrameWriter<W>,
-    hello: &Hello,
-    options: Options<C, E>,
-) -> End
-where
-    R: AsyncRead + Unpin,
-    W: AsyncWrite + Unpin,
-    C: Cluster,
-    E: Runtime,
-{
-    serve_as(reader, frames, hello, None, options).await
-}
-
-/// Like [`serve()`], for an authenticated client. Without `caller` a token in the hello is taken for a
-/// member cluster's.
+/// Serves a client whose handshake was `hello`, until either side ends the session. Without `caller`,
+/// a token in the hello is taken for a member cluster's.
 pub async fn serve_as<R, W, C, E>(
     reader: FrameReader<R>,
     frames: FrameWriter<W>,

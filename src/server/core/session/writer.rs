@@ -9,6 +9,7 @@ use futures::{FutureExt, Stream, StreamExt, stream};
 use tokio::io::AsyncWrite;
 
 use super::authz::Caller;
+use super::machine_view::MachineView;
 use super::moves::{AttachedProxies, moved_error};
 use super::serve::End;
 use crate::core::delivery::{
@@ -99,7 +100,8 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         if let Some(reason) = &mut closed.reason
             && let Some(proxy) = self.proxies.remove(consumer)
             && reason.code == Code::UnknownProxy
-            && let Some(first_id) = self.cluster.read(|machine| proxy.first_id(machine))
+            && let Some(first_id) =
+                self.cluster.read(|machine| proxy.first_id(&MachineView(machine)))
         {
             *reason = moved_error();
             self.feed(&Moved { consumer, first_id }.into()).await?;

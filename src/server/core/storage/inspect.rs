@@ -75,7 +75,8 @@ impl Inspector {
         Inspector::at(Arc::new(disk), LogInspector::Databases(dir.join("log")), &name, lock)
     }
 
-    /// Opens any disk with a log in plain files: for simulations and tests.
+    /// Opens any disk with a log in plain files: for tests.
+    #[cfg(test)]
     pub fn open_on(disk: Arc<dyn Disk>) -> Result<Inspector, StorageError> {
         Inspector::at(disk.clone(), LogInspector::Files(disk), "the simulated disk", None)
     }

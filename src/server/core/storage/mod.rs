@@ -59,7 +59,7 @@ pub use identity::{Identity, Owner};
 pub use inspect::{Inspector, Register as RegisterLook};
 pub use lock::Released;
 pub(crate) use lock::write_probe;
-pub use log::{Done, Entry, HighWaterMark, LogPiece, LogState, LogStore, WriterMode};
+pub use log::{Done, Entry, HighWaterMark, LogPiece, LogStore, WriterMode};
 pub(crate) use nested_staging::{NestedStaging, finish_moving};
 pub use open::{Opened, Options, Storage, is_in_use, open, open_on, peek};
 pub use register_check::Registers;

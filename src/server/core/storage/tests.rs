@@ -9,6 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
+use super::log::LogState;
 use super::*;
 use crate::types::{ClusterId, EntryId, Event, LaneId, NodeId, Payload, PayloadKey, Timestamp};
 

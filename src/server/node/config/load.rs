@@ -340,8 +340,9 @@ mod tests {
             ("AQUEDUCT_CA_FILE", "ca"),
             ("AQUEDUCT_BIN", "aq"),
         ];
-        let loaded = load_text("", &env, &[]).unwrap();
-        assert_eq!(loaded.config, Config::default());
+        let env = env.map(|(name, value)| (name.to_string(), value.to_string()));
+        let loaded = load_settings(None, env, &[]).unwrap();
+        assert_eq!(loaded.settings, Settings::default());
         assert_eq!(
             loaded.warnings,
             ["environment variable AQUEDUCT_LISTN sets nothing (did you mean 'listen'?)"]

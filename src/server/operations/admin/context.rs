@@ -68,8 +68,6 @@ pub struct Options<N> {
     pub net: N,
     pub env: TokioRuntime,
     pub cluster: ClusterId,
-    /// The cluster token; empty if the cluster has none.
-    pub token: String,
     /// The incarnation of this process, which it presents to peers.
     pub incarnation: u64,
     pub local: Arc<dyn LocalNode>,

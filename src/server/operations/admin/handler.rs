@@ -16,7 +16,7 @@ use crate::core::consensus::ClientRoute;
 use crate::core::session;
 use crate::support::planted::{Bug, planted};
 use crate::transport::Net;
-use crate::types::{Code, Rejection, TokenDigest};
+use crate::types::{Code, Rejection};
 use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as Response};
 
 /// Who is at the other end of an admin connection.
@@ -24,12 +24,8 @@ use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as
 pub enum Caller {
     /// A client of this node.
     Client,
-    /// A node with the cluster token that wants to join.
-    Node,
     /// A member that forwards a request. The request is never forwarded again.
     Member,
-    /// A member cluster, identified by its token. It may only report its own status.
-    Cluster(TokenDigest),
 }
 
 /// The admin request handler of one connection.

@@ -2,7 +2,7 @@
 
 use super::{Answer, Model, refuse};
 use crate::machine::{Command, Reply, Target, WebhookUpdate};
-use crate::types::{Code, ProxyId, Qos, QosKey, Side, Webhook};
+use crate::types::{Code, ProxyId, QosKey, Side, Webhook};
 
 impl Model {
     pub(super) fn create_webhook_proxy(&mut self, command: &Command) -> Answer {
@@ -72,9 +72,9 @@ impl Model {
         for (property, value) in [delays, (QosKey::ORDER_BY_KEY, "true")] {
             if proxy
                 .qos
-                .get(property)
-                .or(of_admin.get(property))
-                .or(channel.qos.get(property))
+                .value(property)
+                .or(of_admin.value(property))
+                .or(channel.qos.value(property))
                 .is_none()
             {
                 proxy.qos.set(property, property.parse_value(value).unwrap());

@@ -1,8 +1,9 @@
 //! Best-effort channels: only their definitions reach the log.
 
+use super::super::cluster::Changes;
 use super::super::sweep::Sweep;
 use super::super::testing::{FakeCluster, block};
-use super::super::{BestEffort, Changes, Cluster};
+use super::super::{BestEffort, Cluster};
 use crate::core::delivery::testing::SEQUENCE_BLOCK;
 use crate::core::dispatch::StateView;
 use crate::core::machine::{Command, LaneTarget, Publish, Reply, Settle, SettlePart, Target};

@@ -5,7 +5,9 @@ use super::protocol::{
 };
 use crate::core::delivery::{Cluster, Request};
 use crate::core::machine::{Command, Reply};
-use crate::core::session::{Effect, MachineView, View};
+use crate::core::session::machine_view::MachineView;
+use crate::core::session::protocol::Effect;
+use crate::core::session::view::View;
 use crate::types::{
     ChannelSet, ClusterId, Code, DedupKey, Event, Lease, MemberCluster, Name, ProxyId, Qos, Route,
     SeqRanges, Tenure, TokenDigest,

@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 
 use crate::core::delivery::testing::{FakeCluster, block};
 use crate::core::delivery::{self, Cluster, Handle};
-use crate::core::session::{End, Options, serve};
+use crate::core::session::{End, Options, serve_as};
 use crate::support::env::testing::TestTime;
 use crate::support::env::{Runtime, Watch, WatchSender, watch};
 use crate::transport::{Reader, Writer, split};
@@ -79,7 +79,7 @@ impl Client {
         let (near, far) = duplex(bytes);
         let (reader, writer) = split(far, limits::FRAME_BYTES_MAX);
         let server = tokio::spawn(async move {
-            serve(reader, writer, &Hello::new(Service::Data, "test"), options).await
+            serve_as(reader, writer, &Hello::new(Service::Data, "test"), None, options).await
         });
         let (reader, writer) = split(near, limits::FRAME_BYTES_MAX);
         Client { reader, writer, server, backlog: None }

@@ -5,8 +5,8 @@ use super::protocol::{Rig, durable, failed, publish, reopen, volatile};
 use crate::core::delivery::Cluster;
 use crate::core::delivery::testing::{FakeCluster, default_channel};
 use crate::core::machine::{Command, Target};
-use crate::core::session::Effect;
-use crate::core::session::MachineView;
+use crate::core::session::machine_view::MachineView;
+use crate::core::session::protocol::Effect;
 use crate::types::{Code, LaneId, Name, OnFilterError, Qos, Rejection, Side, Start};
 use crate::wire::{Attach, AttachTarget, FILTERS_SINCE, FlowMode, Moved, ServerMessage, Skip};
 

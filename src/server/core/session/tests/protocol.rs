@@ -6,7 +6,8 @@ use crate::core::delivery::testing::{FakeCluster, block, default_channel};
 use crate::core::delivery::{Cluster, Request, SessionId};
 use crate::core::dispatch::Attachment;
 use crate::core::machine::{Command, Reply};
-use crate::core::session::{Effect, MachineView, Pending, Session, SessionParams};
+use crate::core::session::machine_view::MachineView;
+use crate::core::session::protocol::{Effect, Pending, Session, SessionParams};
 use crate::types::{
     ClusterId, Code, Event, LaneId, Name, Opener, ProxyId, Qos, QosKey, Rejection, Route, SeqRange,
     SeqRanges, Start, Tenure, limits,

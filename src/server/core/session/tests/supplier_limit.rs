@@ -3,7 +3,7 @@
 use super::protocol::{Rig, durable, failed, open, volatile};
 use crate::core::delivery::Cluster;
 use crate::core::machine::{Command, Target};
-use crate::core::session::Effect;
+use crate::core::session::protocol::Effect;
 use crate::types::{Code, LaneId, Name, Opener, Qos, QosKey, Side, Start};
 use crate::wire::{
     Attach, AttachTarget, CloseLane, Detach, FlowMode, LaneTarget, OpenLane, ServerMessage,

@@ -36,7 +36,8 @@ pub enum LogPiece {
 pub enum LogInspector {
     /// The databases of a real node.
     Databases(PathBuf),
-    /// Plain files.
+    /// Plain files, which only tests inspect.
+    #[cfg_attr(not(test), expect(dead_code))]
     Files(Arc<dyn Disk>),
 }
 

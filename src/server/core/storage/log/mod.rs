@@ -35,7 +35,9 @@ mod tail;
 mod tests;
 mod writer;
 
-pub use entry::{Entry, LogState};
+pub use entry::Entry;
+#[cfg(test)]
+pub use entry::LogState;
 pub use inspect::LogPiece;
 pub use shared::Done;
 pub use store::{LogStore, WriterMode};
