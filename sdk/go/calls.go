@@ -207,7 +207,7 @@ func (c *Client) read(n *node, r request, x *exchange) *Error {
 		c.answered.Store(true)
 		return &Error{
 			Code: refusal.Error.Code, Message: refusal.Error.Message, Hint: refusal.Error.Hint, Status: status,
-			Version: refusal.Error.Version, results: refusal.Results, at: refusal.At,
+			Version: refusal.Error.Version, Quota: refusal.Error.quota(), results: refusal.Results, at: refusal.At,
 			isFinal:   status < 500 && status != 408 && status != 421 && status != 429,
 			isUnknown: changes && status >= 500 && status != 503,
 		}

@@ -53,6 +53,8 @@ type Error struct {
 	Batch []error
 	// Version is that of the key, with [ErrVersionConflict].
 	Version uint64
+	// Quota is the name of the quota that has refused the request, if one has.
+	Quota string
 
 	isFinal   bool // A repeat would be refused as well.
 	isUnknown bool
@@ -120,11 +122,12 @@ type problem struct {
 	Code, Message, Hint string
 	Retryable           bool
 	Version             uint64
+	Cause               *errorCause
 }
 
 // ofItem returns the error of one event or token of a request.
 func (p *problem) ofItem() *Error {
-	return &Error{Code: p.Code, Message: p.Message, Hint: p.Hint, isFinal: !p.Retryable, isUnknown: p.Code == "unknown"}
+	return &Error{Code: p.Code, Message: p.Message, Hint: p.Hint, Quota: p.quota(), isFinal: !p.Retryable, isUnknown: p.Code == "unknown"}
 }
 
 // JobFailedError is the error of [Queue.Result] for a job that has failed for good, or is cancelled.

@@ -184,7 +184,7 @@ func (c *Client) PublishBatch(ctx context.Context, channel string, messages []Me
 		switch {
 		case e == nil || result.Error == nil:
 		case e.results == nil: // The results are those of an earlier attempt, and a later one may have taken the event.
-			e.Batch[i] = &Error{Code: e.Code, Message: e.Message, Hint: e.Hint, isUnknown: e.isUnknown}
+			e.Batch[i] = &Error{Code: e.Code, Message: e.Message, Hint: e.Hint, Quota: e.Quota, isUnknown: e.isUnknown}
 		default:
 			e.Batch[i] = result.Error.ofItem()
 		}

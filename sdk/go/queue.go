@@ -75,7 +75,8 @@ func (q *Queue[T]) ensure(ctx context.Context, call caller) *Error {
 			maps.Copy(all, p.defaults)
 			maps.Copy(all, p.qos)
 			e = call.ensure(ctx, p.path, ProxyOptions{QoS: all, Start: p.start})
-			if e == nil || e.has(403) && p.isOptional {
+			// A quota refuses with the same status as a missing right, and then the part is certainly missing.
+			if e == nil || e.has(403) && e.Quota == "" && p.isOptional {
 				continue
 			}
 			if strings.HasSuffix(e.Code, "_exists") {

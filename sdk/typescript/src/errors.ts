@@ -13,6 +13,7 @@ export interface Problem {
   hint: string;
   /** With `version_conflict`: the version that the key has. */
   version?: number;
+  quota?: string;
 }
 
 /** A request was refused, or could not be completed. */
@@ -22,9 +23,11 @@ export class AqueductError extends Error {
   readonly code: string;
   /** What to do about it. May be empty. */
   readonly hint: string;
+  /** The name of the quota that has refused the request, if one has. */
+  readonly quota?: string;
 
   constructor(
-    { code, message, hint }: Problem,
+    { code, message, hint, quota }: Problem,
     /** The HTTP status, if a node answered. */
     readonly status?: number,
     /** The outcome of each event of a batch that was taken in part. */
@@ -33,6 +36,7 @@ export class AqueductError extends Error {
     super(message);
     this.code = code;
     this.hint = hint;
+    this.quota = quota;
   }
 }
 
@@ -42,8 +46,8 @@ export class OutcomeUnknown extends AqueductError {
   /** The ids of the events of a publish. Publish them again under these. */
   ids: string[] = [];
 
-  constructor({ code, message, hint, status, results }: AqueductError) {
-    super({ code, message: `the outcome is unknown: ${message}`, hint }, status, results);
+  constructor({ code, message, hint, quota, status, results }: AqueductError) {
+    super({ code, message: `the outcome is unknown: ${message}`, hint, quota }, status, results);
   }
 }
 

@@ -1,5 +1,6 @@
 // What an answer, or the lack of one, says about a request.
 
+import { quotaOf } from "./causes.js";
 import type { Problem } from "./errors.js";
 import type { Answer, Broken } from "./exchange.js";
 import { parse } from "./json.js";
@@ -44,7 +45,7 @@ export function ofAnswer<T>(url: string, { status, text, stream, repeated }: Ans
     const isFinal = status < 500 && ![408, 421, 429].includes(status);
     const results = Array.isArray(json.results) ? json.results : undefined;
     return {
-      problem: json.error,
+      problem: { ...json.error, quota: quotaOf(json.error) },
       status,
       results,
       at: json.at as Failure["at"],

@@ -87,7 +87,8 @@ export class QueueSetup {
     if (unseen?.status === 403) return;
     if (unseen) {
       const refusal = await refusalOf(part.ensure(send, { ...part.defaults, ...part.qos }), 403, 409);
-      if (!refusal || (refusal.status === 403 && part.isOptional)) return;
+      // A quota refuses with the same status as a missing right, and then the part is certainly missing.
+      if (!refusal || (refusal.status === 403 && !refusal.quota && part.isOptional)) return;
       // Otherwise another process has just created it.
       if (!refusal.code.endsWith("_exists")) throw refusal;
     }

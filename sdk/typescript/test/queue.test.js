@@ -430,6 +430,25 @@ testIn(
   },
 );
 
+testIn([CLUSTER], "a queue that a quota leaves incomplete takes no job", async ({ client, name }) => {
+  await api("PUT", `/v1/quotas/${name}`, JSON.stringify({ channels: [`${name}*`], max_channels: 1 }), 201);
+  await assert.rejects(client.queue(name, KEEP).enqueue(1), { code: "not_allowed", quota: name });
+  await api("DELETE", `/v1/quotas/${name}`);
+});
+
+test("a quota is known by the cause, or by the words of protocol 18", async (context) => {
+  for (const [fields, quota] of [
+    [{ message: "no room", cause: { kind: "quota", name: "a" } }, "a"],
+    [{ message: "no room", cause: { kind: "queue_full", name: "a" } }, undefined],
+    [{ message: "quota 'b' has reached its max_channels of 1" }, "b"],
+    [{ message: "user 'quota' lacks the right manage on channel 'c'" }, undefined],
+  ]) {
+    const error = { code: "not_allowed", hint: "", ...fields };
+    const { url } = await serve(context, (_, response) => reply(response, 403, { error }));
+    await assert.rejects(new Client(url).publish("c", 1), { code: "not_allowed", quota });
+  }
+});
+
 testIn([CLUSTER], "a worker drains a full quota, also after jobs have failed for good", async ({ client, name }) => {
   const queue = client.queue(name, KEEP);
   await queue.ensure();

@@ -28,6 +28,8 @@ class AqueductError(Exception):
         """The HTTP status, if a node answered."""
         self.results = results
         """The outcome of each event of a batch that was taken in part."""
+        self.quota: str | None = None
+        """The name of the quota that has refused the request, if one has."""
 
     def __str__(self) -> str:
         return f"{self.message} ({self.code})" + (f"; {self.hint}" if self.hint else "")

@@ -14,6 +14,7 @@ from datetime import timedelta
 from typing import Any
 
 from ._address import Address
+from ._causes import quota_of
 from ._errors import AqueductError, OutcomeUnknown, VersionConflict, seconds
 from ._trust import Trust
 
@@ -63,6 +64,7 @@ def failure_of(url: str, status: int, answer: Any) -> Failure:
     if isinstance(error, dict) and {"code", "message", "hint"} <= error.keys() and status >= 400:
         results = answer.get("results", ())
         refusal = AqueductError(error["code"], error["message"], error["hint"], status, results)
+        refusal.quota = quota_of(error)
         if "version" in error:
             refusal = VersionConflict(error["code"], error["message"], error["hint"], status)
             refusal.version = error["version"]
@@ -187,7 +189,9 @@ class Retries:
         if is_final or time.monotonic() + pause >= self._began + timeout:
             is_certain = cause is not Cause.UNAVAILABLE and not self._may_have_effect
             kind = AqueductError if is_certain else OutcomeUnknown
-            raise kind(error.code, error.message, error.hint, error.status, error.results) from None
+            final = kind(error.code, error.message, error.hint, error.status, error.results)
+            final.quota = error.quota
+            raise final from None
 
         if self._attempts == count + 1:
             self._nodes.warn({"message": error.message, "hint": "trying again"})

@@ -91,7 +91,7 @@ class QueueSetup:
 
 def _lacks_right(error: AqueductError) -> bool:
     # A quota refuses with the same code, and then something is certainly missing.
-    return error.code == "not_allowed" and not error.message.startswith("quota '")
+    return error.code == "not_allowed" and error.quota is None
 
 
 async def _refusal(ensuring: Awaitable[None]) -> AqueductError | None:
