@@ -10,7 +10,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::state_hash::{self, HashKind};
-use super::{Channel, Machine, ProtocolLevel, Proxy, Publish, is_of_bridge};
+use super::{Channel, Machine, Proxy, Publish, is_of_bridge};
+use crate::machine::old_rules::OldRule;
 use crate::types::{ChannelId, Code, LaneId, Name, Rejection, Seq, Timestamp, advice};
 
 /// All schedules, by channel and name.
@@ -147,7 +148,9 @@ impl Machine {
         if !schedule.definition.no_overlap {
             return None;
         }
-        let counts = |proxy: &Proxy| self.level < ProtocolLevel::V16 || !is_of_bridge(proxy.name());
+        let counts = |proxy: &Proxy| {
+            self.level.follows(OldRule::SchedulesWaitForBridges) || !is_of_bridge(proxy.name())
+        };
         let events = [schedule.last.map(|(seq, _)| seq), schedule.extras.last_run];
         events.into_iter().flatten().find_map(|seq| {
             if !channel.is_sealed(seq) {

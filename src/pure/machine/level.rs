@@ -3,8 +3,6 @@
 //! Replicas of two builds would differ if an older command simply changed its effect. So it does only
 //! after a command that the older build cannot read.
 
-use std::sync::Arc;
-
 use super::channel::subjects::uses_subjects;
 use super::{Channel, Command, FilterResults, Machine, Settle};
 use crate::types::{Outcome, Start, limits};
@@ -13,9 +11,10 @@ use crate::types::{Outcome, Start, limits};
 const MANY_PROXIES: usize = 64;
 
 /// The newest protocol version whose rules the machine follows. It never falls.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProtocolLevel {
     /// Every release can follow the log.
+    #[default]
     V12,
     /// Snapshots have the state of version 13. No command changes its effect.
     V13,
@@ -139,32 +138,6 @@ impl Machine {
         self.level
     }
 
-    pub(super) fn raise_level(&mut self, level: ProtocolLevel) {
-        if self.level < ProtocolLevel::V14 && level >= ProtocolLevel::V14 {
-            self.allow_thinning();
-        }
-        if self.level < ProtocolLevel::V16 && level >= ProtocolLevel::V16 {
-            self.channels
-                .values_mut()
-                .for_each(|channel| Arc::make_mut(channel).begin_subject_order());
-        }
-        if self.level < ProtocolLevel::V18 && level >= ProtocolLevel::V18 {
-            self.begin_version_18();
-        }
-        let earlier = self.level;
-        self.level = earlier.max(level);
-        if earlier < ProtocolLevel::V17 && level >= ProtocolLevel::V17 {
-            self.recount_quotas();
-        }
-    }
-
-    pub(super) fn begin_version_18(&mut self) {
-        // `@system` may be created at any level, and needs none of the new rules.
-        for channel in self.channels.values_mut().filter(|channel| !channel.is_system()) {
-            Arc::make_mut(channel).slots.has_level_18 = true;
-        }
-    }
-
     /// Whether `BeginProtocol18` should precede a command. Pages and protected histories came with version 17,
     /// so at that level any command may depend on the new rules.
     pub fn gains_from_version_18(&self, command: &Command) -> bool {
@@ -182,12 +155,6 @@ impl Machine {
     pub fn gains_from_version_16(&self) -> bool {
         self.level < ProtocolLevel::V16
             && self.channels().any(|channel| uses_subjects(channel.qos()))
-    }
-
-    pub(super) fn allow_thinning(&mut self) {
-        for channel in self.channels.values_mut() {
-            Arc::make_mut(channel).slots.allow_thinning();
-        }
     }
 
     /// Whether `BeginProtocol14` would save work: a channel has many proxies, or scattered events.

@@ -72,6 +72,7 @@ mod forecast;
 mod hosts;
 mod lane;
 mod level;
+mod old_rules;
 mod proxy;
 mod quotas;
 mod rejections;

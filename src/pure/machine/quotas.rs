@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::state_hash::{self, HashKind};
-use super::{Channel, Machine, ProtocolLevel, Publish, events, is_of_bridge};
+use super::{Channel, Machine, Publish, events, is_of_bridge};
+use crate::machine::old_rules::OldRule;
 use crate::types::unstable::FOREVER;
 use crate::types::{
     ChannelId, Code, Name, QosKey, QuotaResource, QuotaSpec, QuotaUsage, Rejection, Route, advice,
@@ -24,7 +25,7 @@ pub(super) struct QuotaAccounts {
     /// Sorted by name.
     all: Vec<QuotaAccount>,
     shares: BTreeMap<ChannelId, Share>,
-    /// Whether replays and repeated payloads are exempt, as they are from [`ProtocolLevel::V17`] on.
+    /// Whether replays and repeated payloads are exempt.
     exempts: bool,
 }
 
@@ -105,7 +106,7 @@ impl QuotaAccounts {
             history: 0,
             channels: BTreeSet::new(),
         });
-        let exempts = machine.has_quotas() && machine.level >= ProtocolLevel::V17;
+        let exempts = machine.has_quotas() && !machine.level.follows(OldRule::QuotasCountReplays);
         let mut accounts = QuotaAccounts { all: all.collect(), shares: BTreeMap::new(), exempts };
         if machine.has_quotas() {
             machine.channels().for_each(|channel| accounts.count(channel));
@@ -256,7 +257,7 @@ impl Machine {
 
     /// Whether it is the unused dead-letter channel of a removed channel.
     pub(super) fn is_spare(&self, channel: &Channel) -> bool {
-        self.level >= ProtocolLevel::V17
+        !self.level.follows(OldRule::EmptyDeadLetterChannelsCount)
             && self.has_lost_its_origin(channel)
             && channel.dead_letter_count() == 0
             && channel.proxies.is_empty()

@@ -13,6 +13,7 @@ use super::state_hash::{self, HashKind};
 use super::transaction_ids::TransactionIds;
 use super::users::Users;
 use super::{Bridge, Channel, ClusterReportRecord, Host, Lane, ProtocolLevel, Proxy, ReporterId};
+use crate::machine::old_rules::OldRule;
 use crate::types::{
     ChannelId, Interest, LaneId, LaneQos, MemberCluster, MoveTask, Name, ProxyId, Qos, Rejection,
     Seq, SeqRange, Side, Tenure, Timestamp, TokenDigest, User, Webhook,
@@ -377,7 +378,7 @@ impl Machine {
             .chain([self.move_tasks_hash()])
             .chain(spared)
             .chain(
-                (self.level >= ProtocolLevel::V15).then(|| {
+                (!self.level.follows(OldRule::LevelIsNotHashed)).then(|| {
                     state_hash::of_words(HashKind::Protocol, [self.level.version().into()])
                 }),
             )
@@ -409,13 +410,7 @@ impl Machine {
         let id = ChannelId(self.next_id());
         self.names.insert(name.clone(), id);
         let mut channel = Channel::new(id, name, qos);
-        if self.level >= ProtocolLevel::V14 {
-            channel.slots.allow_thinning();
-        }
-        if self.level >= ProtocolLevel::V16 {
-            channel.begin_subject_order();
-        }
-        channel.slots.has_level_18 = self.level >= ProtocolLevel::V18;
+        channel.enter_level(self.level);
         self.channels.insert(id, Arc::new(channel));
         self.touched.insert(id);
         self.resolve(id);

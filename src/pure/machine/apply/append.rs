@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::publish::limit_rejection;
+use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::unknown_channel;
-use crate::machine::{Admin, Channel, Machine, ProtocolLevel, Publish, events};
+use crate::machine::{Admin, Channel, Machine, Publish, events};
 use crate::types::{
     Code, DedupKey, LaneQos, Name, PayloadKey, Placement, ProxyId, Qos, Rejection, Seq, Side,
 };
@@ -30,7 +31,8 @@ impl Machine {
         (supply, extra_limits): (&LaneQos, usize),
         acks: &[(ProxyId, Seq, u64)],
     ) -> Result<Vec<Placement>, Rejection> {
-        let acks = if self.level >= ProtocolLevel::V16 { acks } else { &[] };
+        let acks =
+            if self.level.follows(OldRule::AckedEventsHoldTheirSubject) { &[] } else { acks };
         let now = self.stamp;
         let offset = self.time_offset();
         let mut placements = Vec::new();

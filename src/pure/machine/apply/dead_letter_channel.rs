@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use super::settle::Letter;
 use super::step::Answer;
+use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
-use crate::machine::{Channel, Machine, ProtocolLevel, Target};
+use crate::machine::{Channel, Machine, Target};
 use crate::types::{ChannelId, Code, Name, ProxyId, QosSetting, Rejection};
 
 impl Machine {
@@ -64,6 +65,7 @@ impl Machine {
         let (target, now) = (Arc::make_mut(target), self.stamp);
         let source = self.proxies.get(&proxy).map(|proxy| proxy.channel());
         let ceiling = self.quota_accounts.ceiling(target.id(), source.as_slice());
+        let has_provenance = !self.level.follows(OldRule::ForwardedLettersLackProvenance);
         letters.retain_mut(|(slot, kind, _, past)| {
             if ceiling.room(target) == 0 {
                 return true;
@@ -71,7 +73,7 @@ impl Machine {
             let Ok(seq) = target.append_replayed((&*slot, kind.borrow()), None, now) else {
                 return true;
             };
-            if let Some(past) = past.take().filter(|_| self.level >= ProtocolLevel::V15) {
+            if let Some(past) = past.take().filter(|_| has_provenance) {
                 target.record_provenance(seq, past);
             }
             false

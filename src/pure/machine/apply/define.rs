@@ -7,8 +7,9 @@ use super::step::Answer;
 use super::subjects::{check_channel_qos, check_proxy_qos};
 use super::subscribe::check_types;
 use crate::machine::capacity::commonest_prefix;
+use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
-use crate::machine::{Channel, Machine, ProtocolLevel, Proxy, Reply};
+use crate::machine::{Channel, Machine, Proxy, Reply};
 use crate::types::{
     ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, QosKey, Rejection,
     SeqRange, Side, Start, Subscription, limits,
@@ -127,7 +128,7 @@ impl Machine {
             }
         }
         let unsettled = proxy.settled.unsettled(start_seq, host.next_seq() - 1);
-        host.slots.wait(unsettled, self.level >= ProtocolLevel::V15);
+        host.slots.wait(unsettled, !self.level.follows(OldRule::ReplaysTakeRoom));
         host.proxies.insert(proxy.name().clone(), id);
         host.redefine_proxy(id);
         self.touched.insert(channel);

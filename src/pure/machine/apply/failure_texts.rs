@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::leases::{FailedAttempts, Failure};
-use crate::machine::{Command, Machine, ProtocolLevel, Proxy};
+use crate::machine::old_rules::OldRule;
+use crate::machine::{Command, Machine, Proxy};
 use crate::types::ProxyId;
 
 impl Machine {
@@ -46,7 +47,10 @@ impl Machine {
     }
 
     pub(super) fn delete_failure_texts(&mut self, proxies: BTreeSet<ProxyId>) {
-        for id in proxies.into_iter().filter(|_| self.level >= ProtocolLevel::V18) {
+        if self.level.follows(OldRule::FailureTextsStay) {
+            return;
+        }
+        for id in proxies {
             let Some(proxy) = self.proxies.get_mut(&id).map(Arc::make_mut) else { continue };
             if let Some(totals) = &mut proxy.jobs.totals
                 && proxy.jobs.failures.iter().all(|(_, failure)| failure.last != totals.latest)

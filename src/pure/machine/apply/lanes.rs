@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::step::{Answer, LogPosition};
+use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_lane};
 use crate::machine::{
-    Admin, Channel, Lane, LaneTarget, Machine, ProtocolLevel, Reply, is_reserved_for_others,
-    largest_share,
+    Admin, Channel, Lane, LaneTarget, Machine, Reply, is_reserved_for_others, largest_share,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -82,7 +82,7 @@ impl Machine {
 
     fn has_room_for(&self, lane: &Lane) -> bool {
         let all = self.lanes.len();
-        let is_reserved = self.level >= ProtocolLevel::V16
+        let is_reserved = !self.level.follows(OldRule::NoLanesAreReserved)
             && self.is_shared()
             && is_reserved_for_others(self.lane_counts.of_user(lane), all, limits::LANES_MAX);
         all < limits::LANES_MAX && !is_reserved

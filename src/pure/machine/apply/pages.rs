@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 
 use super::step::Answer;
+use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::unknown_channel;
 use crate::machine::{Channel, Command, Machine, Page, Publish, RecordCopies, Reply, events};
 use crate::planted::{Bug, planted};
@@ -72,8 +73,10 @@ impl Machine {
                 .filter(|_| channel.can_seal())
                 .and_then(|records| channel.slots.new_page(key, range, &records)),
         };
-        let may_seal =
-            |_: &Page| channel.slots.has_level_18 || channel.last_start_in(range) <= self.stamp;
+        let may_seal = |_: &Page| {
+            !channel.slots.level.follows(OldRule::DelayedEventsPreventSealing)
+                || channel.last_start_in(range) <= self.stamp
+        };
         let Some(page) = page.filter(may_seal) else {
             let message = format!(
                 "events {} to {} of channel '{}' have changed, or cannot be sealed",

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::machine::{Channel, Machine, ProtocolLevel, Proxy, Reply, Target};
+use crate::machine::old_rules::OldRule;
+use crate::machine::{Channel, Machine, Proxy, Reply, Target};
 use crate::types::unstable::ProxyTiming;
 use crate::types::{ChannelId, ChannelQos, OnFilterError, ProxyId, ProxyQos, QosKey, Side};
 
@@ -17,7 +18,7 @@ impl Machine {
 
     /// Handles the changed definition of one proxy of a channel.
     pub(super) fn proxy_changed(&mut self, id: ChannelId, proxy: ProxyId) -> Reply {
-        if self.level < ProtocolLevel::V14 {
+        if self.level.follows(OldRule::ProxyChangeRevisesAll) {
             return self.changed(id, Side::Consumer);
         }
         self.revise_proxy(proxy);

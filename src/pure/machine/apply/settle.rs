@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::step::Answer;
 use crate::leases::{JobRecords, LeaseTable, RunTable};
+use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{
     Channel, DeadLetter, Machine, Proxy, Reply, Settle, SettlePart, Settled, Slot,
@@ -177,7 +178,9 @@ impl Machine {
         set_pending(proxy, channel, &jobs.attempts, |proxy| &mut proxy.jobs.attempts);
         set_pending(proxy, channel, &jobs.failures, |proxy| &mut proxy.jobs.failures);
         if let Some(mut totals) = jobs.totals.clone() {
-            totals.adopt_text(proxy.jobs.totals.as_ref().filter(|_| channel.slots.has_level_18));
+            if !channel.slots.level.follows(OldRule::RecordsReplaceFailureTexts) {
+                totals.adopt_text(proxy.jobs.totals.as_ref());
+            }
             proxy.jobs.totals = Some(totals);
         }
         Ok(Reply::Done)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::step::Answer;
 use crate::machine::rejections::{reserved_name, system_is_read_only};
-use crate::machine::{Channel, Command, Machine, ProtocolLevel, Publish, Reply, Target};
+use crate::machine::{Channel, Command, Machine, Publish, Reply, Target};
 use crate::types::{
     ChannelId, Code, LaneQos, Name, Outcome, PayloadKey, Qos, QosKey, QosSetting, Rejection,
     SeqRange, SeqRanges, Side, advice,
@@ -39,9 +39,7 @@ impl Machine {
         let id = ChannelId::SYSTEM;
         self.names.entry(Name::system()).or_insert(id);
         let channel = Arc::make_mut(self.channels.entry(id).or_insert_with(new_channel));
-        if self.level >= ProtocolLevel::V14 {
-            channel.slots.allow_thinning();
-        }
+        channel.enter_level(self.level);
         let supply = LaneQos::new(&Qos::default(), &Qos::default(), channel.qos());
         self.append_without_lane(key, &Publish { channel: id, ..publish.clone() }, &supply, 0)?;
         let excess = self.system_channel().map(excess).unwrap_or_default();

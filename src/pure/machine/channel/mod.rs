@@ -38,6 +38,7 @@ use super::admin::Admins;
 use super::federation::hop_dedup::HopDedup;
 use super::state_hash::{self, HashKind};
 use crate::machine::TimeOffset;
+use crate::machine::old_rules::OldRule;
 use crate::types::{
     ChannelId, ChannelQos, ClusterId, DedupKey, EventQos, EventType, LaneId, LaneQos, Name,
     OrderKey, PayloadKey, ProxyId, Qos, QosKey, Route, Seq, SeqRange, SeqRanges, Start, Timestamp,
@@ -455,7 +456,8 @@ impl Channel {
     }
 
     fn dedup_retention(&self) -> Retention {
-        let unswept = if self.slots.has_level_18 { 0 } else { limits::DEDUP_KEYS_MAX };
+        let spares_few = self.slots.level.follows(OldRule::FewIdsAreNotSwept);
+        let unswept = if spares_few { limits::DEDUP_KEYS_MAX } else { 0 };
         Retention {
             window_ms: self.admission.dedup_ms,
             keys_max: self.dedup_ids() as usize,
@@ -513,7 +515,7 @@ impl Channel {
             0 => 0,
             max => max.saturating_mul(times).saturating_add(allowance.events),
         };
-        let is_protected = self.slots.has_level_18
+        let is_protected = !self.slots.level.follows(OldRule::NewTypesTrimProtectedHistory)
             && (self.has_loss_protection() || QosKey::RETENTION.resolve(&[&self.qos]) > 0);
         let types = if is_protected { TypeLimit::Refuses } else { TypeLimit::Trims };
         QueueLimit { bytes: bytes.saturating_add(allowance.bytes), events, types }

@@ -30,9 +30,10 @@ use super::pages::{PageParts, Pages};
 use super::provenance::ProvenanceTable;
 use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally, TypeLimit};
 use super::subjects::table::SubjectTable;
+use crate::machine::old_rules::OldRule;
 use crate::machine::proxy::sequences::SeqSet;
-use crate::machine::shared;
 use crate::machine::state_hash::{self, HashKind, HashSum};
+use crate::machine::{ProtocolLevel, shared};
 use crate::types::{ChannelId, PayloadKey, Seq, SeqRange, SeqRanges, Timestamp, TypeId};
 
 /// Slots per chunk. What a chunk holds is part of the state hash, so this is part of the format.
@@ -89,12 +90,9 @@ pub(crate) struct Slots {
     retained: Tally,
     #[serde(skip)]
     sum: HashSum,
-    /// Whether chunks are thinned. Builds before protocol version 14 cannot read a snapshot of those.
+    /// The level whose rules the channel follows.
     #[serde(skip)]
-    may_thin: bool,
-    /// Whether the channel follows the rules of protocol version 18.
-    #[serde(skip)]
-    pub has_level_18: bool,
+    pub level: ProtocolLevel,
     /// How many start times were moved since this node loaded its state.
     #[serde(skip)]
     pub early_starts: u64,
@@ -169,8 +167,7 @@ impl Slots {
             pending: Tally::default(),
             retained: Tally::default(),
             sum: HashSum::default(),
-            may_thin: false,
-            has_level_18: false,
+            level: ProtocolLevel::default(),
             early_starts: 0,
         }
     }
@@ -183,7 +180,7 @@ impl Slots {
             next_seq: first,
             history_start: first,
             first_retained: first,
-            may_thin: true,
+            level: ProtocolLevel::V18,
             ..Slots::new(channel)
         }
     }
@@ -569,7 +566,7 @@ impl Slots {
             self.sum.remove(chunk.sum.value());
             self.chunks.remove(&number);
             self.provenances.drop_chunk(self.channel, number);
-        } else if self.may_thin {
+        } else if !self.level.follows(OldRule::ChunksStayWhole) {
             let is_kept = |place: usize| self.kept.contains(first_of(number) + place as u64);
             let thin = chunk.thinned(is_kept, |place, slot| {
                 let seq = first_of(number) + place as u64;
@@ -580,13 +577,11 @@ impl Slots {
         }
     }
 
-    /// Thins chunks from now on, and those that are sparse already. Needs the waiting counts.
-    pub fn allow_thinning(&mut self) {
-        if !std::mem::replace(&mut self.may_thin, true) {
-            let awaited = self.chunks.iter().filter(|(_, chunk)| chunk.is_awaited());
-            let numbers: Vec<u64> = awaited.map(|(number, _)| *number).collect();
-            numbers.into_iter().for_each(|number| self.shrink(number));
-        }
+    /// Thins the chunks that are sparse already. Needs the waiting counts.
+    pub fn thin_sparse_chunks(&mut self) {
+        let awaited = self.chunks.iter().filter(|(_, chunk)| chunk.is_awaited());
+        let numbers: Vec<u64> = awaited.map(|(number, _)| *number).collect();
+        numbers.into_iter().for_each(|number| self.shrink(number));
     }
 
     /// Whether the retained events are so scattered that some chunk is sparse. The two chunks at the ends

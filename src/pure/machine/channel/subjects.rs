@@ -11,6 +11,7 @@ use self::order::{Record, RemotePlaces};
 use self::table::{Entry, SubjectKey};
 use super::Channel;
 use super::slot::{Arrival, ExceededLimit, QueueLimit, Tally};
+use crate::machine::old_rules::OldRule;
 use crate::types::{EventType, PayloadKey, Qos, QosKey, Seq, SeqRanges, Timestamp};
 
 /// Expired last events that one new event removes. This and the next number decide what the replicated
@@ -35,8 +36,6 @@ pub(super) struct SubjectCounts {
     unsettled: Vec<Seq>,
     /// Events that the current command has appended, and has yet to mark as obsolete.
     late: Vec<LateEvent>,
-    /// Whether the machine has protocol level 16.
-    records_order: bool,
 }
 
 /// An event that crossed a bridge after the one that supersedes it.
@@ -84,11 +83,6 @@ impl Channel {
     /// Whether a new event can cancel or supersede an earlier one of its subject.
     pub(in crate::machine) fn replaces_subjects(&self) -> bool {
         [REPLACE, KEEP_LATEST].contains(&self.setting(QosKey::ON_SAME_SUBJECT))
-    }
-
-    /// Records the order of each subject's events from now on.
-    pub(in crate::machine) fn begin_subject_order(&mut self) {
-        self.subject_counts.records_order = true;
     }
 
     /// With `keep_latest`, the subject whose earlier events this one supersedes.
@@ -217,7 +211,8 @@ impl Channel {
     /// Makes the event that was just appended the latest of its subject, unless it came late.
     fn record_subject(&mut self, subject: SubjectKey, (size, event): (u32, &[u8]), now: Timestamp) {
         let seq = self.next_seq() - 1;
-        let records_order = self.subject_counts.records_order && uses_subjects(&self.qos);
+        let records_order =
+            !self.slots.level.follows(OldRule::SubjectsHaveNoOrder) && uses_subjects(&self.qos);
         let needs_places = records_order && (self.keeps_last() || self.keeps_latest());
         let places = RemotePlaces::read(event).filter(|_| needs_places);
         if let Some(earlier) = self.slots.subjects.latest(subject) {

@@ -26,7 +26,7 @@ impl AllowanceSection {
             sequences.compress();
             allowances.insert(channel.id(), sequences);
         }
-        AllowanceSection { has_level_15: machine.level >= ProtocolLevel::V15, allowances }
+        AllowanceSection { has_level_15: machine.has_reached(ProtocolLevel::V15), allowances }
     }
 
     /// Entries without a channel are dropped, which the hash check then detects.

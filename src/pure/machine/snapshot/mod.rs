@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use thiserror::Error;
 
 use self::versions::{NEWEST, PLAIN, SECTIONS};
-use super::{Channel, Lane, Machine, ProtocolLevel, Proxy};
+use super::{Channel, Lane, Machine, Proxy};
 use crate::planted::{Bug, planted};
 use crate::types::{ChannelId, Tenure, Timestamp};
 
@@ -110,9 +110,7 @@ impl Machine {
         machine.derive();
         machine.recount_quotas();
         machine.check_ledger().map_err(SnapshotError::Ledger)?;
-        if machine.level >= ProtocolLevel::V14 {
-            machine.allow_thinning();
-        }
+        machine.pass_level_to_channels();
         Ok(machine)
     }
 

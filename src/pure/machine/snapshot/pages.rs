@@ -49,14 +49,13 @@ impl LossSection {
             (!lost.is_empty() || !pages.is_empty()).then_some((channel.id(), lost, pages))
         };
         let channels = machine.channels().filter_map(entry).collect();
-        LossSection { has_level_18: machine.level >= ProtocolLevel::V18, channels }
+        LossSection { has_level_18: machine.has_reached(ProtocolLevel::V18), channels }
     }
 
     /// Entries without a channel or page are dropped, which the hash check then detects.
     pub fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
         if self.has_level_18 {
             machine.level = ProtocolLevel::V18;
-            machine.begin_version_18();
         }
         for (id, lost, pages) in self.channels {
             let Some(channel) = machine.channels.get_mut(&id).map(Arc::make_mut) else { continue };

@@ -62,7 +62,7 @@ pub(super) const SECTIONS: &[Section] = &[
     // Protocol 13: filters, seeks, outcomes and users.
     Section {
         version: 10,
-        is_needed: |machine| machine.level >= ProtocolLevel::V13,
+        is_needed: |machine| machine.has_reached(ProtocolLevel::V13),
         write: |machine, out| put(out, &Extension::of(machine)),
         read: |machine, rest| take::<Extension>(rest)?.restore(machine),
     },
@@ -83,7 +83,7 @@ pub(super) const SECTIONS: &[Section] = &[
     // Protocol 14: lease records.
     Section {
         version: 13,
-        is_needed: |machine| machine.level >= ProtocolLevel::V14,
+        is_needed: |machine| machine.has_reached(ProtocolLevel::V14),
         write: |machine, out| put(out, &LeaseSection::of(machine)),
         read: |machine, rest| take(rest).map(|read: LeaseSection| read.restore(machine)),
     },
@@ -125,7 +125,7 @@ pub(super) const SECTIONS: &[Section] = &[
     // Whether the level is 15, and the allowances of replays.
     Section {
         version: 19,
-        is_needed: |machine| machine.level >= ProtocolLevel::V15,
+        is_needed: |machine| machine.has_reached(ProtocolLevel::V15),
         write: |machine, out| put(out, &AllowanceSection::of(machine)),
         read: |machine, rest| take(rest).map(|read: AllowanceSection| read.restore(machine)),
     },
@@ -167,11 +167,11 @@ pub(super) const SECTIONS: &[Section] = &[
     // Whether the level is 16.
     Section {
         version: 25,
-        is_needed: |machine| machine.level >= ProtocolLevel::V16,
-        write: |machine, out| put(out, &(machine.level >= ProtocolLevel::V16)),
+        is_needed: |machine| machine.has_reached(ProtocolLevel::V16),
+        write: |machine, out| put(out, &machine.has_reached(ProtocolLevel::V16)),
         read: |machine, rest| {
             if take::<bool>(rest)? {
-                machine.raise_level(ProtocolLevel::V16);
+                machine.level = ProtocolLevel::V16;
             }
             Ok(())
         },
@@ -231,10 +231,9 @@ pub(super) const SECTIONS: &[Section] = &[
     // and `retention`.
     Section {
         version: 33,
-        is_needed: |machine| machine.level >= ProtocolLevel::V17,
-        write: |machine, out| put(out, &(machine.level >= ProtocolLevel::V17)),
+        is_needed: |machine| machine.has_reached(ProtocolLevel::V17),
+        write: |machine, out| put(out, &machine.has_reached(ProtocolLevel::V17)),
         read: |machine, rest| {
-            // Not `raise_level`: the quotas are counted when all has been decoded.
             if take::<bool>(rest)? {
                 machine.level = ProtocolLevel::V17;
             }
@@ -252,7 +251,7 @@ pub(super) const SECTIONS: &[Section] = &[
     // users may have the right `append`.
     Section {
         version: 35,
-        is_needed: |machine| machine.level >= ProtocolLevel::V18,
+        is_needed: |machine| machine.has_reached(ProtocolLevel::V18),
         write: |machine, out| put(out, &LossSection::of(machine)),
         read: |machine, rest| take::<LossSection>(rest)?.restore(machine),
     },

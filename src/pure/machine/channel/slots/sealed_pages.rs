@@ -9,6 +9,7 @@ use crate::machine::channel::pages::PageParts;
 use crate::machine::channel::sealed::SealedPage;
 use crate::machine::channel::slot::{Slot, Tally};
 use crate::machine::channel::waits::{Places, Waits};
+use crate::machine::old_rules::OldRule;
 use crate::types::{Seq, SeqRange, SeqRanges, Timestamp};
 
 /// A part of a channel's retained events. A walk over them must handle both kinds.
@@ -133,7 +134,9 @@ impl Slots {
                 }
                 self.flush_allowance(&mut released, false);
             }
-            sealed.shrink(&unawaited, self.has_level_18 && sealed.is_history(self.history_start));
+            let keeps_delayed = !self.level.follows(OldRule::SettlingDropsDelayedCopies)
+                && sealed.is_history(self.history_start);
+            sealed.shrink(&unawaited, keeps_delayed);
             self.put_page(sealed);
         }
         released.iter().for_each(|run| self.allowance.sequences.remove(run));

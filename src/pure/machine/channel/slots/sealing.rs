@@ -15,6 +15,7 @@ use crate::machine::channel::page::{
 use crate::machine::channel::sealed::SealedPage;
 use crate::machine::channel::slot::{Slot, Tally};
 use crate::machine::channel::waits::Waits;
+use crate::machine::old_rules::OldRule;
 use crate::types::{PayloadKey, Provenance, Seq, SeqRange, SeqRanges, Timestamp, TypeId};
 
 /// The most chunks in a page's range. Only a page of scattered events spans so many.
@@ -45,7 +46,8 @@ impl Slots {
 
     /// The provenances that belong in the records of a new page.
     fn provenances_in(&self, range: SeqRange) -> BTreeMap<Seq, Provenance> {
-        self.provenances.select(range, &|seq| self.has_level_18 && self.retains(seq))
+        let stores_them = !self.level.follows(OldRule::PagesLackProvenances);
+        self.provenances.select(range, &|seq| stores_them && self.retains(seq))
     }
 
     pub fn chunks_in(&self, range: SeqRange) -> impl Iterator<Item = (u64, &Chunk)> {
@@ -169,7 +171,7 @@ impl Slots {
     }
 
     /// Drops the slots of a page from [`Slots::new_page`] or [`Slots::loaded_page`]. The events in `keep`
-    /// leave a copy; before protocol version 18, only the pending ones.
+    /// leave a copy.
     pub fn seal(&mut self, page: Page, keep: &SeqRanges, now: Timestamp) {
         let range = page.range;
         let mut sealed = SealedPage {
@@ -183,10 +185,10 @@ impl Slots {
         };
         let mut counts: Vec<(std::ops::Range<usize>, u32)> = Vec::new();
         for (seq, slot) in self.iter_from(range.first).take_while(|(seq, _)| *seq <= range.last) {
-            let is_needed = if self.has_level_18 {
-                keep.contains(seq) || slot.starts_lately(now)
-            } else {
+            let is_needed = if self.level.follows(OldRule::SealingCopiesOnlyPendingEvents) {
                 keep.contains(seq) && slot.waiting > 0
+            } else {
+                keep.contains(seq) || slot.starts_lately(now)
             };
             if is_needed || sealed.always_copies(&slot) {
                 sealed.copies.insert(seq, Slot { waiting: 0, ..slot });

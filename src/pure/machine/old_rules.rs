@@ -1,0 +1,126 @@
+//! The rules that the machine follows below the newest protocol level.
+//!
+//! A stored log must give the state that its release had, so its entries are applied under the rules of their
+//! time. This is the only file of the machine that compares levels. `tests/old_rules.rs` shows which stored
+//! sample needs each rule.
+
+use std::sync::Arc;
+
+use super::{Channel, Machine, ProtocolLevel};
+
+macro_rules! old_rules {
+    ($($(#[$doc:meta])* $rule:ident until $level:ident,)*) => {
+        /// A rule that ends at some level.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(super) enum OldRule {
+            $($(#[$doc])* $rule,)*
+        }
+
+        impl OldRule {
+            #[cfg(test)]
+            pub(super) const ALL: &[OldRule] = &[$(OldRule::$rule),*];
+
+            /// The first level without it.
+            pub(super) const fn end(self) -> ProtocolLevel {
+                match self { $(OldRule::$rule => ProtocolLevel::$level,)* }
+            }
+        }
+    };
+}
+
+old_rules! {
+    /// No chunk is thinned. A snapshot with a thin chunk would raise the level of the node that reads it.
+    ChunksStayWhole until V14,
+    /// A change of one proxy raises the revisions of all proxies of its channel.
+    ProxyChangeRevisesAll until V14,
+    /// The state hash leaves out the level.
+    LevelIsNotHashed until V15,
+    /// The history that a new or moved proxy replays counts towards the queue limits.
+    ReplaysTakeRoom until V15,
+    /// An event in a `dead_letter_channel` does not record where it came from.
+    ForwardedLettersLackProvenance until V15,
+    /// An event that a transaction acknowledges still makes the next one of its subject a duplicate.
+    AckedEventsHoldTheirSubject until V16,
+    /// With `no_overlap`, a schedule also waits for the proxy of a bridge.
+    SchedulesWaitForBridges until V16,
+    /// One user may take all lanes.
+    NoLanesAreReserved until V16,
+    /// Only the latest event of a subject is recorded.
+    SubjectsHaveNoOrder until V16,
+    /// Replayed history and the repeated payloads of dead letters count towards a quota's `max_bytes`.
+    QuotasCountReplays until V17,
+    /// The empty dead-letter channel of a removed channel stays, and counts towards `max_channels`.
+    EmptyDeadLetterChannelsCount until V17,
+    /// The text of a proxy's latest failure stays when jobs are removed.
+    FailureTextsStay until V18,
+    /// A record of jobs replaces the text of a failure that is already recorded.
+    RecordsReplaceFailureTexts until V18,
+    /// A sweep ignores a channel with at most the default number of event ids.
+    FewIdsAreNotSwept until V18,
+    /// At the limit on event types, a new type trims even a history with `retention` or `loss_protection`.
+    NewTypesTrimProtectedHistory until V18,
+    /// Provenances stay in memory when their events are sealed.
+    PagesLackProvenances until V18,
+    /// A page cannot be sealed before all its events have started.
+    DelayedEventsPreventSealing until V18,
+    /// Sealing leaves copies only of pending events.
+    SealingCopiesOnlyPendingEvents until V18,
+    /// The copy of a delayed event goes when the event is settled, even within the history.
+    SettlingDropsDelayedCopies until V18,
+}
+
+#[cfg(test)]
+thread_local! {
+    /// The rule that a test has switched off, to show that a stored log needs it.
+    pub(super) static SWITCHED_OFF: std::cell::Cell<Option<OldRule>> = const { std::cell::Cell::new(None) };
+}
+
+impl ProtocolLevel {
+    /// Whether the rule holds at this level.
+    pub(super) fn follows(self, rule: OldRule) -> bool {
+        #[cfg(test)]
+        if SWITCHED_OFF.get() == Some(rule) {
+            return false;
+        }
+        self < rule.end()
+    }
+}
+
+impl Machine {
+    /// Whether the log has reached a level. Snapshots ask, because their sections store it.
+    pub(super) fn has_reached(&self, level: ProtocolLevel) -> bool {
+        self.level >= level
+    }
+
+    /// Ends the rules of all lower levels.
+    pub(super) fn raise_level(&mut self, level: ProtocolLevel) {
+        if self.has_reached(level) {
+            return;
+        }
+        let earlier = std::mem::replace(&mut self.level, level);
+        self.pass_level_to_channels();
+        let rule = OldRule::QuotasCountReplays;
+        if earlier.follows(rule) && !level.follows(rule) {
+            self.recount_quotas();
+        }
+    }
+
+    /// Needs the waiting counts of the channels, because it may thin their chunks.
+    pub(super) fn pass_level_to_channels(&mut self) {
+        for channel in self.channels.values_mut() {
+            Arc::make_mut(channel).enter_level(self.level);
+        }
+    }
+}
+
+impl Channel {
+    /// Takes the machine's level. `@system` keeps the rules of level 17, as it does on the nodes of 0.6.0.
+    pub(super) fn enter_level(&mut self, level: ProtocolLevel) {
+        let level = if self.is_system() { level.min(ProtocolLevel::V17) } else { level };
+        let earlier = std::mem::replace(&mut self.slots.level, level);
+        let rule = OldRule::ChunksStayWhole;
+        if earlier.follows(rule) && !level.follows(rule) {
+            self.slots.thin_sparse_chunks();
+        }
+    }
+}
