@@ -1,4 +1,4 @@
-//! Gracefully restarts each node in turn, as in an upgrade.
+//! Gracefully restarts each node in turn, as in an upgrade or a rollback.
 
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ impl Inject for RollingRestart {
     async fn begin(&self, scene: &mut FaultContext<'_>) -> Result<FaultState> {
         let targets = members(scene);
         let begun = scene.announce(self.name(), &targets, "");
-        scene.testbed.upgrade();
+        scene.testbed.swap_builds();
         for id in &targets {
             scene.testbed.terminate(&[*id]).await?;
             let state = scene.testbed.restart(*id).await?;

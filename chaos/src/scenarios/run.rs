@@ -58,7 +58,7 @@ pub struct Options {
     pub out: PathBuf,
     /// The `aqueduct` program; `None`: the one beside this program.
     pub binary: Option<PathBuf>,
-    /// What nodes run from their first rolling restart on, if it is another build.
+    /// Another build. Each rolling restart moves the nodes from one build to the other.
     pub next_binary: Option<PathBuf>,
     /// Keeps the nodes' data also after a run that passed.
     pub keep: bool,

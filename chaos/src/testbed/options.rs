@@ -41,7 +41,7 @@ pub struct TestbedOptions {
     pub dir: PathBuf,
     /// The `aqueduct` program; see [`super::binary::find`].
     pub binary: PathBuf,
-    /// Another build of it, for [`super::Testbed::upgrade`].
+    /// Another build of it, for [`super::Testbed::swap_builds`].
     pub next_binary: Option<PathBuf>,
     pub network: NetworkKind,
     pub disks: DiskKind,

@@ -241,10 +241,10 @@ impl Testbed {
         self.launch_at(host)
     }
 
-    /// Nodes that are started from here on run the next build, if there is one.
-    pub fn upgrade(&mut self) {
-        if let Some(next) = self.options.next_binary.take() {
-            self.options.binary = next;
+    /// Nodes that are started from here on run the other build, if there are two.
+    pub fn swap_builds(&mut self) {
+        if let Some(next) = &mut self.options.next_binary {
+            std::mem::swap(&mut self.options.binary, next);
         }
     }
 

@@ -43,7 +43,8 @@ pub const ALL: &[Scenario] = &[
         plan: |_| {
             Plan::of(Span::ms(1_000, 2_000), [(Fault::RollingRestart(RollingRestart {}), NOW)])
         },
-        required: &[("fault:rolling_restart", 1)],
+        // With two builds, the second restart is the way back.
+        required: &[("fault:rolling_restart", 2)],
         ..DEFAULT
     },
     Scenario {
