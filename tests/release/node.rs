@@ -39,11 +39,12 @@ pub async fn json_lines(command: &mut Command) -> Vec<Value> {
 }
 
 impl Node {
-    /// Starts a node on free loopback ports and waits until it is ready.
+    /// Starts a node and waits until it is ready. The ports that `flags` does not name are free ones on loopback.
     pub async fn start(data_dir: &Path, flags: &[&str]) -> Node {
         let mut command = aqueduct();
         command.args(["node", "--log", "error", "--data-dir"]).arg(data_dir).args(flags);
-        for flag in ["--listen", "--peer", "--admin", "--http"] {
+        let ports = ["--listen", "--peer", "--admin", "--http"];
+        for flag in ports.into_iter().filter(|flag| !flags.contains(flag)) {
             command.args([flag, "127.0.0.1:0"]);
         }
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();

@@ -78,8 +78,9 @@ enum ProxyIds {
     New,
 }
 
-async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
-    let node = Node::start(data_dir, &[]).await;
+/// Fails unless the node gives the answers of the sample's transcript, and every ledger adds up. Returns the
+/// number of commands.
+async fn assert_transcript(sample: &Path, node: &Node, ids: ProxyIds) -> usize {
     let ask = async |words: &str| {
         if let ["sqs", action, json] = words.split(' ').collect::<Vec<_>>()[..] {
             return vec![node.sqs(action, json).await];
@@ -98,8 +99,7 @@ async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
     let transcript = if is_restored { restored } else { sample.join("transcript") };
     let transcript = std::fs::read_to_string(transcript).unwrap();
     let exchanges: Vec<&str> = transcript.split("$ ").skip(1).collect();
-    assert!(exchanges.len() >= 20, "the transcript has only {} commands", exchanges.len());
-    for exchange in exchanges {
+    for exchange in &exchanges {
         let (words, answers) = exchange.split_once('\n').unwrap();
         let released = answers.lines().map(|line| {
             let mut answer: Value = serde_json::from_str(line).unwrap();
@@ -122,6 +122,14 @@ async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
         let place = format!("{}: {words}", sample.display());
         assert_contains(&ask(words).await.into(), &released.collect(), &place);
     }
+    ask("audit").await;
+    exchanges.len()
+}
+
+async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
+    let node = Node::start(data_dir, &[]).await;
+    let commands = assert_transcript(sample, &node, ids).await;
+    assert!(commands >= 20, "the transcript has only {commands} commands");
 
     // Every byte value: one event from a segment of the snapshot, one from the log's tail.
     let client = Client::connect(Options::new([&node.addr])).await.unwrap();
@@ -131,8 +139,6 @@ async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
         let delivery = tokio::time::timeout(SOON, reader.next()).await.unwrap().unwrap();
         assert_eq!(delivery.event.body(), body);
     }
-    // It fails unless every ledger adds up.
-    ask("audit").await;
 }
 
 #[tokio::test]
@@ -175,6 +181,41 @@ async fn a_released_data_directory_recovers_whole() {
         json_lines(&mut recover).await;
         assert_whole(sample.path(), &sample.path().join("data"), ProxyIds::New).await;
     }
+}
+
+/// `scripts/level-samples` made these with 0.6.0. The machine's own tests compare the state hashes of their logs.
+#[tokio::test]
+async fn a_data_directory_of_each_old_level_opens_whole() {
+    for level in 12..=17 {
+        let sample = unpack(&format!("level-{level}"));
+        let node = Node::start(&sample.path().join("data"), &[]).await;
+        let commands = assert_transcript(sample.path(), &node, ProxyIds::Kept).await;
+        assert!(commands >= 8, "the transcript of level {level} has only {commands} commands");
+    }
+}
+
+/// `scripts/level-samples` made this cluster of level 17. The first node replays the log from its start, the second
+/// from a snapshot of level 13, and the third from one of level 16.
+#[tokio::test]
+async fn nodes_whose_snapshots_differ_in_age_reach_the_same_state() {
+    let sample = unpack("three-nodes");
+    // All nodes move at once, so each must be told the new addresses.
+    let free = [(); 3].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let peers = free.map(|listener| listener.local_addr().unwrap().to_string());
+    let start = async |index: usize| {
+        let flags = ["--peer", &peers[index], "--join", &peers.join(",")];
+        Node::start(&sample.path().join(format!("node-{}", index + 1)), &flags).await
+    };
+    let nodes = futures::future::join_all([0, 1, 2].map(start)).await;
+    let ask = async |line: &str| {
+        json_lines(aqueduct().args(line.split(' ')).args(["--servers", &nodes[0].addr])).await
+    };
+
+    assert_eq!(ask("pull forwarded --name reader").await[0]["body_base64"], "am9i");
+    let audit = ask("audit").await.remove(0);
+    let hashes =
+        Vec::from_iter(audit["nodes"].as_array().unwrap().iter().map(|node| &node["hash"]));
+    assert!(hashes[0].is_string() && hashes == [hashes[0]; 3], "{audit}");
 }
 
 /// `scripts/archive-sample` made this archive of format 1. Its base has one sealed page, and its log seals

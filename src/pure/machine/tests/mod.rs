@@ -16,6 +16,7 @@ mod lanes;
 mod limits;
 mod model;
 mod moves;
+mod old_rules;
 mod outcomes;
 pub mod pages;
 mod properties;
