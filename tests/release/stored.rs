@@ -12,7 +12,8 @@ use tempfile::TempDir;
 
 use crate::node::{Node, SOON, aqueduct, json_lines};
 
-const RELEASES: [&str; 6] = ["11c9717", "92f3b9c7", "37c257e8", "99b86551", "a67930a8", "f96c17d2"];
+const RELEASES: [&str; 7] =
+    ["11c9717", "92f3b9c7", "37c257e8", "99b86551", "a67930a8", "f96c17d2", "d06186ae"];
 
 /// Fields that describe the running node or the moment of asking, and not what was stored.
 const NOT_STORED: &[&str] = &[
