@@ -7,14 +7,6 @@ use std::sync::OnceLock;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-/// The modules whose folder a filter may leave out, as it did before 0.2.0.
-const FOLDERS: [(&str, &str); 4] = [
-    ("adapters", "bridge console datagram http relay webhook"),
-    ("core", "access consensus delivery session storage system"),
-    ("operations", "admin agent handover hosts"),
-    ("support", "env tls"),
-];
-
 /// Replaces the filter of the subscriber that [`start`] has installed.
 static SET_FILTER: OnceLock<Box<dyn Fn(EnvFilter) + Send + Sync>> = OnceLock::new();
 
@@ -54,32 +46,19 @@ pub fn check_filter(filter: &str) -> Result<(), String> {
 }
 
 fn parse(filter: &str) -> Result<EnvFilter, String> {
-    EnvFilter::try_new(with_warnings(with_full_paths(filter))).map_err(|e| {
+    EnvFilter::try_new(with_warnings(filter)).map_err(|e| {
         format!("'{filter}' is not a log filter ({e}): write a level, or info,aqueduct=debug")
     })
 }
 
 /// `tracing` takes a word that is no level, such as `warning`, for the only target to log. Such a filter
 /// would silence the node, so it keeps the warnings and errors.
-fn with_warnings(filter: String) -> String {
+fn with_warnings(filter: &str) -> String {
     let is_word = |text: &str| !text.is_empty() && text.chars().all(char::is_alphabetic);
     let mut words = filter.split(',').map(str::trim).filter(|directive| is_word(directive));
     let has_target = words.any(|word| word.parse::<LevelFilter>().is_err());
     // A later level replaces this one.
-    if has_target { format!("warn,{filter}") } else { filter }
-}
-
-/// Repeats each directive that names a module without its folder, with the module's full path.
-fn with_full_paths(filter: &str) -> String {
-    let full = filter.split(',').filter_map(|directive| {
-        let named = directive.trim().strip_prefix("aqueduct::")?;
-        let end = named.find([':', '=', '[']).unwrap_or(named.len());
-        let (name, rest) = named.split_at(end);
-        let name = if name == "api" { "http" } else { name };
-        let (folder, _) = FOLDERS.iter().find(|(_, all)| all.split(' ').any(|m| m == name))?;
-        Some(format!(",aqueduct::{folder}::{name}{rest}"))
-    });
-    full.fold(filter.into(), |all, directive| all + &directive)
+    if has_target { format!("warn,{filter}") } else { filter.into() }
 }
 
 #[cfg(test)]
@@ -97,23 +76,6 @@ mod tests {
         ] {
             let parsed = parse(filter).unwrap().to_string();
             assert_eq!(parsed.split(',').any(|part| part == "warn"), has_warnings, "{parsed}");
-        }
-    }
-
-    #[test]
-    fn a_filter_may_leave_out_the_folder() {
-        for (filter, added) in [
-            ("info,aqueduct::consensus=debug", ",aqueduct::core::consensus=debug"),
-            ("aqueduct::api::pull[x]=off", ",aqueduct::adapters::http::pull[x]=off"),
-            ("aqueduct::tls", ",aqueduct::support::tls"),
-            ("aqueduct::node=debug,aqueduct::core=warn,openraft::storage", ""),
-        ] {
-            assert_eq!(with_full_paths(filter), format!("{filter}{added}"));
-        }
-        for (folder, modules) in FOLDERS {
-            let head = format!("{}/{folder}/mod.rs", env!("CARGO_MANIFEST_DIR"));
-            let head = std::fs::read_to_string(head).unwrap();
-            assert!(modules.split(' ').all(|module| head.contains(&format!("pub mod {module};"))));
         }
     }
 }
