@@ -120,9 +120,8 @@ impl Default for JobQuery {
 #[non_exhaustive]
 pub struct JobPage {
     pub activity: ProxyActivity,
-    /// The number of jobs that the proxy has acknowledged. A leader before release 0.6.0 does not say.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub finished: Option<u64>,
+    /// The number of jobs that the proxy has acknowledged.
+    pub finished: u64,
     /// The jobs, by sequence. There may be few or none although more follow.
     pub jobs: Vec<JobReport>,
     /// The `from` of the next page, unless this is the last.
@@ -175,12 +174,10 @@ pub struct ProxyActivity {
     pub retrying: u64,
     /// The jobs that wait for their start time.
     pub delayed: u64,
-    /// The jobs that are due, and wait for their first delivery. A leader before release 0.6.0 does not say.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub waiting: Option<u64>,
-    /// The workers that have a job, or ask for one. A leader before release 0.6.0 does not say.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub workers: Option<u64>,
+    /// The jobs that are due, and wait for their first delivery.
+    pub waiting: u64,
+    /// The workers that have a job, or ask for one.
+    pub workers: u64,
     /// The attempts that have failed. It begins at 0 after a seek.
     pub failed_attempts: u64,
     /// Milliseconds since the oldest pending event was accepted or reached its start time; 0 if none has.

@@ -203,16 +203,14 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
         output::count(activity.retrying),
         output::count(activity.delayed),
     );
-    if let (Some(waiting), Some(finished)) = (activity.waiting, page.finished)
-        && waiting + finished > 0
-    {
-        let [waiting, finished] = [waiting, finished].map(output::count);
+    if activity.waiting + page.finished > 0 {
+        let [waiting, finished] = [activity.waiting, page.finished].map(output::count);
         text += &format!(", {waiting} waiting, {finished} finished");
     }
     if activity.oldest_due_ms > 0 {
         text += &format!("; the oldest event has been due for {}", seconds(activity.oldest_due_ms));
     }
-    if page.jobs.is_empty() && activity.waiting > Some(0) {
+    if page.jobs.is_empty() && activity.waiting > 0 {
         text += "\n--state waiting lists the jobs that wait for a worker";
     }
     if let Some(next) = page.next {

@@ -121,7 +121,6 @@ pub struct ClusterStatus {
     pub term: u64,
     pub nodes: Vec<NodeReport>,
     pub channels: Vec<ChannelReport>,
-    #[serde(default)]
     pub bridges: Vec<BridgeReport>,
 }
 
@@ -139,13 +138,10 @@ pub struct NodeReport {
     /// `disk full: REASON` (out of service until space is freed).
     pub state: String,
     /// The node's Raft term, or 0 if Raft is not running on it.
-    #[serde(default)]
     pub term: u64,
     /// The leader, if the node knows of one.
-    #[serde(default)]
     pub leader: Option<NodeId>,
     /// The node's tenure, if it is serving as the leader.
-    #[serde(default)]
     pub tenure: Option<Tenure>,
     /// The last log index that the node has applied.
     pub applied: u64,
@@ -161,16 +157,12 @@ pub struct NodeReport {
     /// The resident memory of the process.
     pub rss_bytes: u64,
     /// Free disk space, or 0 if not reported.
-    #[serde(default)]
     pub free_bytes: u64,
     /// The node's release, or empty if not reported.
-    #[serde(default)]
     pub release: String,
     /// The newest protocol version that the node offers, or 0 if not reported.
-    #[serde(default)]
     pub protocol: u16,
     /// Snapshots sent and received.
-    #[serde(default)]
     pub snapshots: SnapshotReport,
 }
 
@@ -207,7 +199,6 @@ pub struct ChannelReport {
     /// Events accepted while no durable proxy existed.
     pub no_interest: u64,
     /// Proxies deleted because they had no client for longer than their inactivity limit.
-    #[serde(default)]
     pub expired_proxies: u64,
     /// The sequence of the newest event, or 0 if there is none.
     pub last_seq: Seq,
@@ -223,28 +214,21 @@ pub struct ChannelReport {
     /// The greatest age of history in milliseconds, or 0 for no limit.
     pub history_age_ms: u64,
     /// The QoS properties set on the channel.
-    #[serde(default)]
     pub qos: Qos,
     /// The channel's consumer and supplier admins.
-    #[serde(default)]
     pub admins: Vec<AdminReport>,
     /// The number of plain subscribers, which share the volatile default proxy. Leader only.
-    #[serde(default)]
     pub subscribers: u64,
     /// Scheduler statistics of those subscribers. Leader only.
-    #[serde(default)]
     pub subscriber_turns: Turns,
     /// The channel's dead-letter counts, or `None` if it has never had a dead letter.
-    #[serde(default)]
     pub dead_letters: Option<DeadLetterLedger>,
     /// The channel's durable proxies.
     pub proxies: Vec<ProxyReport>,
     /// Whether events are kept only in the leader's memory. The counts then cover the current
     /// tenure.
-    #[serde(default)]
     pub best_effort: bool,
     /// The channel's lanes. Empty in `status`, which reports all channels at once.
-    #[serde(default)]
     pub suppliers: Suppliers,
 }
 
@@ -308,22 +292,16 @@ pub struct LaneReport {
     /// The last lane sequence that was accepted or skipped, or 0 if there is none.
     pub last_sequence: u64,
     /// Whether the supplier is connected.
-    #[serde(default)]
     pub connected: bool,
     /// Whether the supplier is a pull supplier, which the channel polls.
-    #[serde(default)]
     pub pulled: bool,
     /// The number of polls on the current connection.
-    #[serde(default)]
     pub polls: u64,
     /// The number of turns at the log that the lane was given.
-    #[serde(default)]
     pub turns: u64,
     /// The current wait for a turn in milliseconds, or 0 if no publish is waiting.
-    #[serde(default)]
     pub waiting_ms: u64,
     /// The longest wait so far, in milliseconds.
-    #[serde(default)]
     pub longest_wait_ms: u64,
     /// Milliseconds since the lane was last used.
     pub idle_ms: u64,
@@ -359,46 +337,33 @@ pub struct ProxyReport {
     /// The effective limit on events that are in flight or await redelivery.
     pub max_in_flight: u32,
     /// The proxy is deleted after this many milliseconds without a client; 0 means never.
-    #[serde(default)]
     pub inactivity_expiry_ms: u64,
     /// The last recorded time at which the proxy had a client, in microseconds since the Unix
     /// epoch.
-    #[serde(default)]
     pub last_active_us: u64,
     /// Whether one client receives all events. The next three fields apply only then.
-    #[serde(default)]
     pub exclusive: bool,
     /// The client that receives the events, as its client number and consumer handle.
-    #[serde(default)]
     pub holder: Option<String>,
     /// The fencing token of the latest holder, or `None` if there has been none.
-    #[serde(default)]
     pub fencing_token: Option<u64>,
     /// The standby clients, in order of arrival. Leader only.
-    #[serde(default)]
     pub standby: Vec<String>,
     /// The consumer admin that the proxy belongs to.
-    #[serde(default = "Name::default_admin")]
     pub admin: Name,
     /// The QoS properties set on the proxy itself.
-    #[serde(default)]
     pub qos: Qos,
     /// Whether the proxy itself is suspended. It also delivers nothing while its admin is
     /// suspended, which the admin's report shows.
-    #[serde(default)]
     pub suspended: bool,
     /// The event types that the proxy subscribes to; empty means all. Its admin's subscription
     /// applies as well.
-    #[serde(default)]
     pub types: Subscription,
     /// The number of turns that the scheduler gave the proxy. Leader only.
-    #[serde(default)]
     pub turns: u64,
     /// The current wait for a turn in milliseconds, or 0 if the proxy has no work.
-    #[serde(default)]
     pub waiting_ms: u64,
     /// The longest wait so far, in milliseconds.
-    #[serde(default)]
     pub longest_wait_ms: u64,
 }
 
@@ -415,7 +380,6 @@ pub struct ChannelEntry {
     /// The number of durable proxies.
     pub proxies: u64,
     /// Whether events are kept only in the leader's memory.
-    #[serde(default)]
     pub best_effort: bool,
 }
 

@@ -183,18 +183,6 @@ fn answers_come_back_from_json() {
 }
 
 #[test]
-fn what_older_nodes_say_of_channels_is_understood() {
-    let mut older = json(channel());
-    for key in ["qos", "admins", "subscribers", "dead_letters"] {
-        older.as_object_mut().unwrap().remove(key);
-    }
-    for key in ["admin", "qos", "suspended"] {
-        older["proxies"][0].as_object_mut().unwrap().remove(key);
-    }
-    assert_eq!(serde_json::from_value::<ChannelReport>(older).unwrap(), channel());
-}
-
-#[test]
 fn quality_is_told_in_names_and_words() {
     use crate::types::{Level, Property, Qos, QosKey};
     let mut qos = Qos::default();

@@ -178,8 +178,8 @@ impl Dispatcher {
             facts.activity.retrying += 1;
         }
         let ProxyActivity { running, retrying, .. } = facts.activity;
-        facts.activity.waiting = Some(facts.due.saturating_sub(running + retrying));
-        facts.activity.workers = Some(workers.len() as u64);
+        facts.activity.waiting = facts.due.saturating_sub(running + retrying);
+        facts.activity.workers = workers.len() as u64;
         facts.activity.longest_running_ms = now.millis_since(earliest);
         facts.activity.condition = facts.condition();
         Some(facts.activity)

@@ -47,7 +47,7 @@ impl<N: Net> AdminContext<N> {
         }
         let now = self.replica().now();
         self.read_proxy(channel, name, |machine, found, proxy| {
-            page.finished = Some(proxy.counts().get(Outcome::Acked));
+            page.finished = proxy.counts().get(Outcome::Acked);
             if query.state == Some(JobState::Finished) {
                 add_finished(machine, found, proxy, (query, now), &mut page);
             }

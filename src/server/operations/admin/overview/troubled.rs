@@ -44,7 +44,7 @@ impl<N: Net> AdminContext<N> {
                 let proxies =
                     machine.channel_by_name(&channel.name).into_iter().flat_map(Channel::proxies);
                 for activity in proxies.filter_map(|(_, id)| activities.get(&id)) {
-                    *channel.workers.get_or_insert(0) += activity.workers.unwrap_or(0);
+                    *channel.workers.get_or_insert(0) += activity.workers;
                     channel.condition =
                         Some(worse(channel.condition.unwrap_or_default(), activity.condition));
                 }

@@ -75,8 +75,7 @@ async function readNodes() {
 }
 
 function noteIdentity(overview) {
-  // An older leader does not tell it.
-  if (!overview?.cluster_id) return;
+  if (!overview) return;
   cluster.id = overview.cluster_id;
   cluster.name = visible(overview.cluster_name ?? cluster.id);
 }

@@ -10,14 +10,8 @@ import { proxyPath } from "./proxy-actions.js";
 const TONES = { succeeded: "good", failed: "bad" };
 const SHOWN_MAX = 10_000;
 
-/** An older leader knows no job's state. */
-export async function readStatus(channel, proxy, id) {
-  try {
-    return await api.get(`${proxyPath(channel, proxy)}/jobs/status`, { id });
-  } catch (error) {
-    if (error.code === "version_mismatch") return { phase: "unknown" };
-    throw error;
-  }
+export function readStatus(channel, proxy, id) {
+  return api.get(`${proxyPath(channel, proxy)}/jobs/status`, { id });
 }
 
 /** The body itself, because parsing would round long numbers. */

@@ -175,10 +175,7 @@ function jobTable(proxy, jobs, query) {
     rows: jobs,
     key: ({ seq }) => seq,
     isChosen: ({ seq }) => seq === wholeNumber(query.seq),
-    none:
-      state === "" && proxy.activity.waiting === undefined && proxy.pending > 0
-        ? empty(`${plural(proxy.pending, "job")} waiting`, "They are listed once all nodes are upgraded.")
-        : empty("No jobs", `No job of this proxy is ${state || "pending"}${query.from ? " from here on" : ""}.`),
+    none: empty("No jobs", `No job of this proxy is ${state || "pending"}${query.from ? " from here on" : ""}.`),
     columns: [
       ["Job", ({ seq }) => eventLink(channel, seq), "tight"],
       mayRead && ["Id", about, "wrapped"],
@@ -220,7 +217,6 @@ export function jobsCard(proxy, { activity, finished, dead, jobs, next }, query)
   const { channel, name } = proxy;
   const state = chosenState(query);
   const from = wholeNumber(query.from);
-  // An older leader does not count all states.
   const counts = { ...activity, finished, dead: dead?.matched };
   const known = STATES.filter((state) => counts[state] !== undefined);
   const states = [["", "All pending"], ...known.map((state) => [state, `${count(counts[state])} ${state}`])];

@@ -131,7 +131,6 @@ export function proxyPage(channel, name, { query, signal }) {
       api.get(proxyPath(channel, name)),
       api.get(path`channels/${channel}/explain`, { proxy: name }),
     ]);
-    // An older leader lists no jobs.
     const jobs = proxy.activity && (await readJobs(proxy, query));
     return { proxy, explanation: report.proxies[0], jobs };
   }
