@@ -229,7 +229,7 @@ fn import_ledger(
         Some(age_ms) if !is_carrying => {
             (LegLedger { oldest_ms: last.oldest_ms + age_ms, ..last }, false)
         }
-        // What came with the deliveries. An older peer says no more.
+        // What came with the deliveries.
         _ => {
             let waiting = status.waiting.get(&key).copied().unwrap_or_default();
             let ledger = LegLedger {

@@ -9,6 +9,7 @@ use super::drafts::{Draft, finished};
 use super::rejections::unexpected_reply;
 use crate::adapters::bridge::{admin_of_peer, ask_peer, known_members, running_importer};
 use crate::client::{AdminClient, AdminError};
+use crate::core::filter;
 use crate::core::machine::{Bridge, Command, Machine, Reply};
 use crate::support::env::Runtime;
 use crate::support::log::warn;
@@ -17,11 +18,8 @@ use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, Code, Direction, Leg, Name, Rejection, Subscription,
     TokenDigest, advice,
 };
-use crate::wire::ROUTES_SINCE;
 use crate::wire::admin::{BridgeChange, BridgeCheck, BridgeRemoved, BridgeReport, BridgeUpdated};
 
-/// The first protocol version whose nodes dial addresses such as `tls://` and `quic://`.
-const SCHEMES_SINCE: u16 = 13;
 /// The time limit for removing a bridge's proxies at the peer.
 const PEER_WAIT: Duration = Duration::from_secs(3);
 
@@ -45,17 +43,7 @@ impl<N: Net> AdminContext<N> {
         name: Name,
         mut spec: BridgeSpec,
     ) -> Result<Draft, Rejection> {
-        if self.replica().protocol_version() < ROUTES_SINCE {
-            let message = format!("bridges need protocol version {ROUTES_SINCE}");
-            return Err(Rejection::new(Code::VersionMismatch, message).hint(
-                "upgrade all nodes, and remove protocol_version_max from their configuration",
-            ));
-        }
-        spec.legs.iter().try_for_each(|leg| self.check_filter_of(&leg.types))?;
-        // An older leader would take the scheme for a part of the host's name.
-        if spec.servers.iter().any(|server| server.contains("://")) {
-            self.replica().check_version(SCHEMES_SINCE, "bridge addresses with a scheme")?;
-        }
+        spec.legs.iter().try_for_each(|leg| filter::check(&leg.types))?;
         spec.tag = self.env().random();
         Ok(finished(Command::DefineBridge { name, wish: Box::new(spec) }))
     }
@@ -80,7 +68,7 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<Draft, Rejection> {
         let filters = update.legs.iter().filter_map(|leg| leg.filter.as_deref());
         for filter in filters.filter(|filter| !filter.trim().is_empty()) {
-            self.check_filter_of(&Subscription::default().with_filter(Some(filter)))?;
+            filter::check(&Subscription::default().with_filter(Some(filter)))?;
         }
         Ok(Box::new(move |machine| {
             Ok(Command::UpdateBridge { bridge: id_of(machine, &name)?, update: Box::new(update) })
@@ -128,7 +116,7 @@ impl<N: Net> AdminContext<N> {
             return Ok(check);
         }
         let (peer, cluster) = (self.admin_of_peer(&bridge), self.events_cluster());
-        let takes_updates = match ask_peer(&peer, &cluster, &bridge, None).await {
+        match ask_peer(&peer, &cluster, &bridge, None).await {
             Ok(answer) => {
                 for (leg, at_peer) in spec.legs.iter().zip(answer.legs) {
                     let Some(Rejection { message, hint, .. }) = at_peer.refusal else { continue };
@@ -138,9 +126,7 @@ impl<N: Net> AdminContext<N> {
                         &hint,
                     );
                 }
-                answer.takes_updates
             }
-            Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => false,
             Err(AdminError::Refused(why)) if why.code == Code::WrongCluster => {
                 let hint = format!(
                     "correct --to, or accept that cluster with {}",
@@ -150,22 +136,15 @@ impl<N: Net> AdminContext<N> {
                     format!("the addresses lead to another cluster than before: {}", why.message),
                     &hint,
                 );
-                true
             }
             Err(AdminError::Refused(why)) => {
                 warn(format!("the other cluster refuses the bridge: {}", why.message), &why.hint);
-                true
             }
             Err(error) => {
                 let hint =
                     "the bridge keeps trying; check --to, and the firewall of this cluster's nodes";
                 warn(format!("the other cluster does not answer: {error}"), hint);
-                true
             }
-        };
-        if !takes_updates && !bridge.changes.unsent.is_empty() {
-            let message = "the other cluster is too old to change the proxy of an import";
-            warn(message.into(), "the change takes effect when all its nodes are upgraded");
         }
         Ok(check)
     }
@@ -251,15 +230,7 @@ impl<N: Net> AdminContext<N> {
             legs.iter().filter(|leg| self.is_original(bridge) && leg.way == Direction::Import);
         let removals = imports.map(|leg| async {
             let proxy = bridge.proxy_name(leg);
-            let removal = async {
-                match peer.remove_import(&leg.remote, &proxy).await {
-                    // An older peer lets no member remove a proxy, but other clients.
-                    Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {
-                        peer.remove_proxy(&leg.remote, &proxy).await.map(drop)
-                    }
-                    removed => removed,
-                }
-            };
+            let removal = peer.remove_import(&leg.remote, &proxy);
             match tokio::time::timeout(PEER_WAIT, removal).await {
                 Ok(Ok(())) => None,
                 Ok(Err(AdminError::Refused(rejection)))

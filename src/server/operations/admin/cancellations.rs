@@ -80,7 +80,7 @@ impl<N: Net> AdminContext<N> {
         Ok(hashes)
     }
 
-    /// Has the ids remembered for as long as results are. A cluster with an older member keeps no notes.
+    /// Has the ids remembered for as long as results are.
     async fn note_cancelled(
         &self,
         channel: &Name,

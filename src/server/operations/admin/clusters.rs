@@ -12,7 +12,6 @@ use crate::transport::Net;
 use crate::types::{
     ChannelSet, Code, MemberCluster, Name, Rejection, Timestamp, TokenDigest, limits,
 };
-use crate::wire::ROUTES_SINCE;
 use crate::wire::admin::{
     ClusterChange, ClusterEntry, ClusterList, ClusterReport, MemberDetailList, MemberDetails,
 };
@@ -82,13 +81,6 @@ impl<N: Net> AdminContext<N> {
 
     /// Adds, changes or removes a member cluster, and returns the new list.
     pub async fn change_clusters(&self, change: ClusterChange) -> Result<ClusterList, Rejection> {
-        let newest = self.replica().protocol_version();
-        if newest < ROUTES_SINCE {
-            let message = format!("the nodes speak protocol {newest} at most");
-            return Err(Rejection::new(Code::VersionMismatch, message).hint(format!(
-                "member clusters need {ROUTES_SINCE}: raise protocol_version_max on every node"
-            )));
-        }
         if let ClusterChange::Add(member) = &change
             && member.name.as_str().len() > limits::BRIDGE_NAME_BYTES_MAX
         {
@@ -200,7 +192,7 @@ impl<N: Net> AdminContext<N> {
             age < limits::CLUSTER_REPORT_EVERY_MS && !differ(&known, report)
         });
         let is_late = self.reports().has_left(reporter, self.replica().now());
-        if is_known || is_late || self.replica().protocol_version() < ROUTES_SINCE {
+        if is_known || is_late {
             return;
         }
         let report = serde_json::to_vec(report).unwrap_or_default().into();

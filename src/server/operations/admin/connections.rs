@@ -6,9 +6,6 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use tarpc::client::RpcError;
-use tarpc::context::Context;
-
 use super::context::AdminContext;
 use crate::core::access::{ConnectionInfo, Kind};
 use crate::core::delivery::{ConsumerSource, SessionConsumers, SessionId};
@@ -16,8 +13,8 @@ use crate::core::machine::Machine;
 use crate::transport::Net;
 use crate::types::{Code, LaneId, NodeId, Rejection, advice};
 use crate::wire::admin::{
-    AdminServiceClient, AdminServiceRequest, ConnectionConsumer, ConnectionLane, ConnectionList,
-    ConnectionReport, UnansweredNode,
+    AdminServiceClient, ConnectionConsumer, ConnectionLane, ConnectionList, ConnectionReport,
+    UnansweredNode,
 };
 
 /// The longest wait for another node's connections.
@@ -63,10 +60,7 @@ impl<N: Net> AdminContext<N> {
     pub(crate) async fn connections(&self, deadline: Instant) -> Result<ConnectionList, Rejection> {
         let wait = MEMBER_WAIT.min(deadline.saturating_duration_since(Instant::now()) / 2);
         let ask = |service: AdminServiceClient, context| async move {
-            match check_version(&service, context).await? {
-                Ok(()) => service.node_connections(context).await,
-                Err(refusal) => Ok(Err(refusal)),
-            }
+            service.node_connections(context).await
         };
         let mut list = ConnectionList::default();
         for (info, answer) in self.ask_all(wait, self.node_connections(), ask).await {
@@ -96,10 +90,7 @@ impl<N: Net> AdminContext<N> {
         let mut members = self.replica().members().into_iter().map(|info| info.member);
         let member = members.find(|member| member.id == parsed.node);
         let ask = |service: AdminServiceClient, context| async move {
-            match check_version(&service, context).await? {
-                Ok(()) => service.close_node_connection(context, id).await,
-                Err(refusal) => Ok(Err(refusal)),
-            }
+            service.close_node_connection(context, id).await
         };
         self.ask(&member.ok_or_else(|| parsed.unknown())?, deadline, ask).await
     }
@@ -145,16 +136,6 @@ impl<N: Net> AdminContext<N> {
         };
         connections.into_iter().map(report).collect()
     }
-}
-
-/// Refuses a node that is too old for these operations. It would drop the connection in silence.
-async fn check_version(
-    service: &AdminServiceClient,
-    context: Context,
-) -> Result<Result<(), Rejection>, RpcError> {
-    let request = AdminServiceRequest::NodeConnections {};
-    let status = service.node_status(context).await?;
-    Ok(status.and_then(|node| request.check_version(&format!("node {}", node.id), node.protocol)))
 }
 
 fn client_report(id: ConnectionId, open: ConnectionInfo) -> ConnectionReport {

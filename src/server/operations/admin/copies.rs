@@ -2,7 +2,7 @@
 //!
 //! The process that answers at a member's address is that member, unless it is quarantined. Any other with its id may not
 //! connect as a node, change the member's addresses, or have it removed. A copy also checks itself
-//! (`src/server/node/copy/`), but one of an earlier release does not, and one may be unable to reach its original.
+//! (`src/server/node/copy/`), but it may be unable to reach its original.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -107,8 +107,8 @@ impl<N: Net> AdminContext<N> {
         {
             return Ok(());
         }
-        // Earlier releases do not say so, and must answer at both. They count their starts, so equal
-        // incarnations alone do not prove that it is one process.
+        // A process that has not said so must answer at both. Equal incarnations alone do not prove that
+        // it is one process.
         let at_new = self.probe(old.id).call(Some(old.id), &new.peer_addr).await;
         let is_same = matches!(at_new, Occupant::Node { incarnation, .. } if incarnation == present)
             && status_of(&service).await.is_some_and(|status| status.addr == new.client_addr);

@@ -9,8 +9,7 @@ use super::report::dead_letter_ledger;
 use super::scan::off_runtime;
 use crate::core::access::{Need, Principal};
 use crate::core::machine::{
-    Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ProtocolLevel,
-    ReplayTo, Reply, Slot,
+    Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
 };
 use crate::support::env::Runtime;
 use crate::transport::Net;
@@ -137,10 +136,7 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<DeadLettersDone, Rejection> {
         let (channel, dead) = self.dead_channel(name)?;
         let to = if to_all { ReplayTo::All } else { ReplayTo::Proxy };
-        let command = match self.replica().may_log(ProtocolLevel::V14) {
-            true => Command::ReplayLettersWithIds { channel, sequences, to },
-            false => Command::ReplayLetters { channel, sequences, to },
-        };
+        let command = Command::ReplayLettersWithIds { channel, sequences, to };
         self.replay_or_drop(dead, command).await
     }
 

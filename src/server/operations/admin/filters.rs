@@ -4,6 +4,7 @@ use super::context::AdminContext;
 use super::drafts::Draft;
 use super::qos::{ResolvedTarget, cut, find_channel};
 use super::rejections::find_proxy;
+use crate::core::filter;
 use crate::core::machine::{Bridge, Channel, Command, Machine, Proxy};
 use crate::transport::Net;
 use crate::types::{Direction, Leg, Name, Rejection, Side, Subscription};
@@ -37,7 +38,7 @@ impl<N: Net> AdminContext<N> {
         expression: Option<&str>,
     ) -> Result<Draft, Rejection> {
         let subscription = Subscription::default().with_filter(expression);
-        self.check_filter_of(&subscription)?;
+        filter::check(&subscription)?;
         let filter = text(&subscription);
         Ok(Box::new(move |machine| {
             Ok(Command::SetFilter {

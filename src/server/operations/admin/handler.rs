@@ -114,7 +114,6 @@ impl<N: Net> AdminHandler<N> {
     async fn serve(&self, context: Context, request: Request) -> Result<Response, Rejection> {
         let principal = self.principal()?;
         self.authorize(&principal, &request)?;
-        self.admin.check_system(&request)?;
         self.admin.check_formed_for(&request)?;
         let visibility = Visibility::of(&principal, &request);
         let mut response = match Recording::of(&self.admin, &self.client, &request) {
@@ -191,8 +190,6 @@ impl<N: Net> AdminHandler<N> {
             }
             Request::ReportCluster { member, .. } => match principal {
                 Principal::Cluster(cluster) => *member = Some(cluster.token),
-                // An older node forwards a member's report without saying who the client is.
-                Principal::Node if self.caller == Caller::Member => {}
                 _ => *member = None,
             },
             _ => {}

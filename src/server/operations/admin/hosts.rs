@@ -11,8 +11,8 @@ use crate::operations::hosts::{self, View, Watch};
 use crate::transport::Net;
 use crate::types::{Code, HostLoad, Name, NodeId, Rejection, advice};
 use crate::wire::admin::{
-    AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, HOSTS_SINCE,
-    HostEntry, HostList, HostReport, HostReported, PoolWeights,
+    AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, HostEntry, HostList,
+    HostReport, HostReported, PoolWeights,
 };
 use aqueduct_client::unstable::mismatched_response;
 
@@ -23,7 +23,6 @@ impl<N: Net> AdminContext<N> {
     /// Records an agent's report, and answers when the facts agree with it.
     pub(crate) async fn report_host(&self, report: HostReport) -> Result<HostReported, Rejection> {
         let report = hosts::checked(report)?;
-        self.replica().check_version(HOSTS_SINCE, "hosts")?;
         let gone =
             self.with_watch(|_, view| view.machine.host_in_the_way(&report.name).cloned())?;
         if let Some(name) = gone.filter(|_| report.problem.as_deref() != Some(HostReport::STOPPED))
@@ -60,8 +59,6 @@ impl<N: Net> AdminContext<N> {
 
     /// Lists the nodes and the hosts with an agent. Only the leader can.
     pub(crate) fn hosts(&self) -> Result<HostList, Rejection> {
-        // An older node does not report, and would be listed as down.
-        self.replica().check_version(HOSTS_SINCE, "hosts")?;
         self.with_watch(|watch, view| watch.list(view))
     }
 
@@ -140,7 +137,6 @@ impl<N: Net> AdminContext<N> {
 
     /// A deposed leader must not answer that a host does not exist.
     async fn confirmed_host(&self, name: &Name) -> Result<HostEntry, Rejection> {
-        self.replica().check_version(HOSTS_SINCE, "hosts")?;
         self.linearize().await?;
         self.host(name)
     }
@@ -199,14 +195,12 @@ impl<N: Net> AdminContext<N> {
             Rejection::new(Code::NoLeader, message).hint("try again")
         };
         let asking = async {
-            let open = link.lock().clone().filter(|(to, ..)| *to == leader.id);
-            let (service, version) = match open {
-                Some((_, service, version)) => (service, version),
-                None => self.dial(leader, None).await?,
+            let open = link.lock().clone().filter(|(to, _)| *to == leader.id);
+            let service = match open {
+                Some((_, service)) => service,
+                None => self.dial(leader, None).await?.0,
             };
-            // A leader that is too old is dialled again, since it may have been upgraded.
-            request.check_version(&format!("the leader, node {},", leader.id), version)?;
-            *link.lock() = Some((leader.id, service.clone(), version));
+            *link.lock() = Some((leader.id, service.clone()));
             service.send(Context::current(), request).await.map_err(|_| unanswered())
         };
         tokio::time::timeout(LEADER_WAIT, asking).await.map_err(|_| unanswered())?
@@ -221,9 +215,6 @@ fn unknown_pool(pool: &Name) -> Rejection {
 
 /// The rejection for a pool of which this node knows nothing, when the leader cannot be asked.
 fn no_weights(pool: &Name, why: Rejection) -> Rejection {
-    if why.code == Code::VersionMismatch {
-        return why;
-    }
     let message = format!("this node has no weights of pool '{pool}' yet: {}", why.message);
     Rejection::new(Code::NoLeader, message).hint("keep the weights that you have, and try again")
 }

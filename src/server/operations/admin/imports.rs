@@ -3,13 +3,11 @@
 //! An import's proxy gets a filter that begins with `IS_FOR('NAME')`, so that events for other
 //! clusters neither count towards its limits nor travel.
 
-use aqueduct_client::unstable::BRIDGE_UPDATES_SINCE;
-
 use super::context::AdminContext;
 use super::drafts::Draft;
 use super::rejections::{find_proxy, unknown_channel};
 use crate::core::access::{Need, Principal};
-use crate::core::filter::Filter;
+use crate::core::filter::{self, Filter};
 use crate::core::machine::{
     Bridge, Command, Lane, Machine, Proxy, Redefinition, ReporterId, Target, is_of_bridge,
 };
@@ -57,9 +55,8 @@ impl<N: Net> AdminContext<N> {
             },
             other => PeerLeg { refusal: other.err(), ..PeerLeg::default() },
         };
-        let takes_updates = self.replica().check_version(BRIDGE_UPDATES_SINCE, "").is_ok();
         let legs = found.into_iter().zip(queries).map(leg).collect();
-        Ok(PeerLegs { may_relay, takes_updates, legs })
+        Ok(PeerLegs { may_relay, takes_updates: true, legs })
     }
 
     /// Records that `cluster` imports through a proxy, and returns another cluster that does so too.
@@ -90,7 +87,7 @@ impl<N: Net> AdminContext<N> {
         })?;
         for command in commands {
             if let Command::SetFilter { filter, .. } = &command {
-                self.check_filter_of(&Subscription::default().with_filter(filter.as_deref()))?;
+                filter::check(&Subscription::default().with_filter(filter.as_deref()))?;
             }
             self.execute(command).await?;
         }

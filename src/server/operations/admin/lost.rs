@@ -4,7 +4,7 @@ use super::context::AdminContext;
 use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use crate::core::consensus::PageError;
-use crate::core::machine::{Channel, Command, PageRecords, ProtocolLevel, Reply};
+use crate::core::machine::{Channel, Command, PageRecords, Reply};
 use crate::transport::Net;
 use crate::types::{Code, Name, PayloadKey, Rejection, Seq, advice, limits};
 use crate::wire::admin::EventsLost;
@@ -22,7 +22,6 @@ impl<N: Net> AdminContext<N> {
         dry_run: bool,
     ) -> Result<EventsLost, Rejection> {
         let replica = self.replica();
-        replica.check_version(ProtocolLevel::V18.version(), "`events give-up-lost`")?;
         self.linearize().await?;
         let (channel, first, end) = replica.read(|machine| {
             let channel = find_channel(machine, name)?;

@@ -24,12 +24,9 @@ use crate::transport::Net;
 use crate::types::{ChannelId, Name, Outcome, limits};
 use crate::wire::admin::{
     AdminServiceClient, ChannelCounts, ChannelOrder, ChannelSummary, ChannelTotals, ComparedValues,
-    FailingWebhook, NodeEntry, NodeList, OVERVIEW_CHANNELS_MAX, OVERVIEW_SINCE,
-    OVERVIEW_WEBHOOKS_MAX, Overview, OverviewQuery, StretchedTiming,
+    FailingWebhook, NodeEntry, NodeList, OVERVIEW_CHANNELS_MAX, OVERVIEW_WEBHOOKS_MAX, Overview,
+    OverviewQuery, StretchedTiming,
 };
-
-/// The first protocol version with [`OverviewQuery::times_only`].
-const TIMES_SINCE: u16 = 14;
 
 impl<N: Net> AdminContext<N> {
     /// Reports the totals and one page of the channels that `principal` may see.
@@ -122,17 +119,8 @@ impl<N: Net> AdminContext<N> {
                 Ok(node) => node,
                 Err(why) => return Ok(Err(why)),
             };
-            // An older node would drop the connection.
-            let http_url = async {
-                match node.protocol >= OVERVIEW_SINCE {
-                    true => service.http_url(context).await.map(|url| url.ok().flatten()),
-                    false => Ok(None),
-                }
-            };
+            let http_url = async { service.http_url(context).await.map(|url| url.ok().flatten()) };
             let times = async {
-                if node.protocol < TIMES_SINCE {
-                    return None;
-                }
                 let (mut query, sent) = (OverviewQuery::default(), Instant::now());
                 (query.stale, query.times_only) = (true, true);
                 let times = service.overview(context, query).await.ok()?.ok()?;

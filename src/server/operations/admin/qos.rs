@@ -11,13 +11,12 @@ use super::drafts::{Draft, finished};
 use super::rejections::unexpected_reply;
 use super::report;
 use crate::core::filter;
-use crate::core::machine::{self, Channel, Command, Machine, ProtocolLevel, Proxy, Reply};
+use crate::core::machine::{self, Channel, Command, Machine, Proxy, Reply};
 use crate::transport::Net;
 use crate::types::{
     Code, EventType, Level, Name, QosKey, QosSetting, Rejection, Side, Subscription, TypePattern,
     Webhook, advice,
 };
-use crate::wire::FILTERS_SINCE;
 use crate::wire::admin::{
     AdminChanged, AdminList, AdminReport, ChannelReport, Cut, OfferedType, OfferedTypes,
     PropertyReport, PropertyValue, ProxyCreated, ProxySpec, QosFault, QosReport, QosSet, QosSpec,
@@ -135,7 +134,7 @@ impl<N: Net> AdminContext<N> {
         let level = side.admin_level();
         let qos =
             QosEntry::collect(self.settings(level, requested, &format!("{level} '{name}'"))?);
-        self.check_filter_of(&types)?;
+        filter::check(&types)?;
         Ok(Box::new(move |machine| {
             let channel = find_channel(machine, &channel)?.id();
             Ok(Command::CreateAdmin { channel, side, name, qos, types })
@@ -199,16 +198,7 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<Draft, Rejection> {
         let ProxySpec { name, start, admin, qos, types } = requested;
         let settings = self.settings(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
-        self.check_filter_of(&types)?;
-        // SQS sets this unasked, which must not lock out an older member that is down.
-        if settings.iter().any(|entry| entry.key() == QosKey::FAIR_BY_KEY)
-            && !self.replica().may_log(ProtocolLevel::V15)
-        {
-            let message =
-                "fair_by_key cannot be used yet: the leader does not know every member's version";
-            return Err(Rejection::new(Code::VersionMismatch, message)
-                .hint("start the members that are down"));
-        }
+        filter::check(&types)?;
         let next_seq = self.read_state(|machines| {
             let id = machines.replicated().channel_by_name(&channel)?.id();
             machines.of(id).channel(id).map(Channel::next_seq)
@@ -310,17 +300,6 @@ impl<N: Net> AdminContext<N> {
         }
     }
 
-    /// Checks that a filter, if there is one, is valid, and that every member can store it.
-    pub(super) fn check_filter_of(&self, subscription: &Subscription) -> Result<(), Rejection> {
-        if subscription.filter().is_none() {
-            return Ok(());
-        }
-        filter::check(subscription)?;
-        let replica = self.replica();
-        replica.check_version(FILTERS_SINCE, "filters")?;
-        filter::check_versions(subscription, &|since, what| replica.check_version(since, what))
-    }
-
     /// The state machine's name for a target.
     pub(super) fn machine_target(&self, target: &Target) -> Result<machine::Target, Rejection> {
         self.replica()
@@ -411,20 +390,14 @@ fn parse_settings(
     })
 }
 
-/// The command for `settings`: if possible the one that nodes of protocol 12 can read.
+/// The command that sets `entries`.
 fn set_command(target: machine::Target, entries: &[QosEntry]) -> Command {
     let settings: Vec<QosSetting> = entries.iter().flat_map(QosEntry::settings).collect();
     let channel = entries.iter().rev().find_map(QosEntry::channel).cloned();
     if let (machine::Target::Proxy(proxy), Some(channel)) = (&target, channel) {
         return Command::SetDeadLetterChannel { proxy: *proxy, channel, settings };
     }
-    let as_released = |&(key, value): &QosSetting| {
-        (key.since_with(value) == 0).then_some((key.property()?, value))
-    };
-    match settings.iter().map(as_released).collect() {
-        Some(changes) => Command::SetQos { target, changes },
-        None => Command::ChangeQos { target, settings },
-    }
+    Command::ChangeQos { target, settings }
 }
 
 /// The place in the log of the change that `reply` confirms.

@@ -124,7 +124,7 @@ fn check(forecast: &Forecast, accepted: Option<&AcceptedLosses>) -> Result<(), R
         .hint("read the warnings of --dry-run, then pass --yes"))
 }
 
-/// One command for all. A single one stays as it is, so that older members can read it.
+/// One command for all. A single one stays as it is.
 fn joined(mut commands: Vec<Command>) -> Result<Option<Command>, Rejection> {
     if commands.len() < 2 {
         return Ok(commands.pop());

@@ -9,7 +9,6 @@ use super::scan::{Candidates, Criteria, Selected};
 use crate::core::machine::{Channel, Command, Machine, Proxy, Reply};
 use crate::transport::Net;
 use crate::types::{Code, Name, Rejection, SeqRange, SeqRanges, Start, limits};
-use crate::wire::FILTERS_SINCE;
 use crate::wire::admin::{ProxyMoved, PurgeCursor, Purged};
 
 impl<N: Net> AdminContext<N> {
@@ -22,8 +21,6 @@ impl<N: Net> AdminContext<N> {
         cursor: Option<PurgeCursor>,
     ) -> Result<Purged, Rejection> {
         let criteria = Criteria::of_filter(filter)?;
-        // Before the scan, which can take long and may find nothing to propose.
-        self.replica().check_version(FILTERS_SINCE, "purges")?;
         // A page that purges nothing proposes nothing, and would not notice a newer leader.
         self.linearize().await?;
         let (mut rest, candidates) =

@@ -1,7 +1,6 @@
 //! Converts the state machine's and Raft's state to the values of the admin protocol.
 //!
-//! Subscriptions are reported without their filters, which clients of protocol version 12 cannot
-//! decode.
+//! Subscriptions are reported without their filters, which the operation `filters` lists.
 
 use std::collections::BTreeMap;
 

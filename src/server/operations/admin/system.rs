@@ -5,17 +5,13 @@ use serde_json::json;
 
 use super::context::AdminContext;
 use crate::core::access::{Need, Principal};
-use crate::core::machine::{Command, ProtocolLevel, Publish, no_system_channel};
+use crate::core::machine::{Command, Publish};
 use crate::core::system::limits::{BATCH_MAX, DATA_BYTES_MAX};
 use crate::core::system::{EventParts, Kind};
 use crate::support::log::warn;
 use crate::transport::Net;
 use crate::types::{ChannelId, Code, EventBytes, LaneId, Name, Rejection, Tenure};
-use crate::wire::RECORDED_LEASES_SINCE;
-use crate::wire::admin::{AdminServiceRequest, SYSTEM_SINCE, SystemEvent, SystemReport};
-
-/// The first protocol version whose nodes read the snapshot of a restored cluster.
-const PREDECESSORS_SINCE: u16 = 15;
+use crate::wire::admin::{SystemEvent, SystemReport};
 
 impl<N: Net> AdminContext<N> {
     /// Whether this node's state has the channel.
@@ -32,47 +28,21 @@ impl<N: Net> AdminContext<N> {
         report
     }
 
-    /// Refuses a request that names the channel while there is none. It could put the name into the
-    /// log, which an older member cannot read.
-    pub(super) fn check_system(&self, request: &AdminServiceRequest) -> Result<(), Rejection> {
-        if self.has_system_channel() || !request.names_system() {
+    /// Refuses a joining node that cannot read the cluster's log. It would get a vote, and fail at the
+    /// first entry of a later version.
+    pub(super) fn check_new_node(&self, version: u16) -> Result<(), Rejection> {
+        let since = self.replica().read(|machine| machine.level()).version();
+        if version >= since {
             return Ok(());
         }
-        self.replica().check_version(SYSTEM_SINCE, "the channel `@system`")?;
-        Err(no_system_channel())
-    }
-
-    /// Refuses a joining node that cannot read the log entries of the channel, or those of a later version. It
-    /// would get a vote, and fail when it applies the first of them.
-    pub(super) fn check_new_node(&self, version: u16) -> Result<(), Rejection> {
-        let level = self.replica().read(|machine| machine.level());
-        // A node that shares this node's `protocol_version_max` cannot be told from an older build.
-        let needs_15 = self.replica().protocol_version() >= PREDECESSORS_SINCE
-            && self.replica().read(|machine| machine.has_predecessor());
-        let (feature, since) = if version < SYSTEM_SINCE && self.has_system_channel() {
-            ("the channel '@system'", SYSTEM_SINCE)
-        } else if version < RECORDED_LEASES_SINCE && level >= ProtocolLevel::V14 {
-            ("lease records or other new commands in its log", RECORDED_LEASES_SINCE)
-        } else if version < level.version() && level >= ProtocolLevel::V15 {
-            ("new commands in its log", level.version())
-        } else if version < PREDECESSORS_SINCE && needs_15 {
-            ("the state of a restore", PREDECESSORS_SINCE)
-        } else if version < 16 && self.replica().read(|machine| machine.was_time_set()) {
-            ("a time that was set with `cluster set-time`", 16)
-        } else if version < 17 && self.replica().read(|machine| machine.has_earlier_offsets()) {
-            ("a time that was set back with `cluster set-time`", 17)
-        } else {
-            return Ok(());
-        };
         let message = format!(
-            "this cluster has {feature}, which needs protocol version {since}, and the joining node \
-             speaks {version}"
+            "this cluster's log needs protocol version {since}, and the joining node speaks {version}"
         );
         Err(Rejection::new(Code::VersionMismatch, message).hint("upgrade the node first"))
     }
 
     /// Publishes events on the leader, and before them its election if that is not in the channel yet.
-    /// The first call creates the channel, if the cluster is formed and every member is known to read it.
+    /// The first call creates the channel, if the cluster is formed.
     pub(crate) async fn announce(&self, events: &[SystemEvent]) -> Result<(), Rejection> {
         if events.len() > BATCH_MAX {
             let message = format!("a node announces at most {BATCH_MAX} events at once");
@@ -80,7 +50,6 @@ impl<N: Net> AdminContext<N> {
         }
         if !self.has_system_channel() {
             self.check_formed()?;
-            self.check_all_members().await?;
         }
         let mut published = self.system_publisher().0.lock().await;
         let leadership = self.leadership();
@@ -97,19 +66,6 @@ impl<N: Net> AdminContext<N> {
         self.execute(command(tenure, first_sequence, &events)).await?;
         published.elected = Some(tenure);
         Ok(())
-    }
-
-    /// Asks every member for its version. One that is down may come back with an older release, so it
-    /// counts as too old.
-    async fn check_all_members(&self) -> Result<(), Rejection> {
-        self.replica().check_version(SYSTEM_SINCE, "the channel `@system`")?;
-        let nodes = self.nodes().await;
-        // A node may have joined meanwhile.
-        let speaks = |id| nodes.iter().any(|node| node.id == id && node.protocol >= SYSTEM_SINCE);
-        match self.replica().members().iter().all(|info| speaks(info.member.id)) {
-            true => Ok(()),
-            false => Err(Rejection { code: Code::VersionMismatch, ..no_system_channel() }),
-        }
     }
 
     fn elected(&self, tenure: Tenure, term: u64, handed_over: bool) -> SystemEvent {

@@ -17,7 +17,6 @@ impl<N: Net> AdminContext<N> {
     pub(crate) async fn set_time(&self, dry_run: bool) -> Result<TimeChange, Rejection> {
         let _alone = self.time_change().write().await;
         self.linearize().await?;
-        self.replica().check_version(16, "`cluster set-time`")?;
         let old = self.replica().read(|machine| machine.time_offset());
         let list = self.node_list().await;
         let by_ms = median_offset_ms(&list.clocks.offsets, list.nodes.len())?;
@@ -29,7 +28,7 @@ impl<N: Net> AdminContext<N> {
             .replica()
             .read(|machine| machine.schedules().map(|(.., schedule)| schedule.clone()).collect());
         let (mut change, next_times) = off_runtime(move || plan(&schedules, before, after)).await?;
-        change.keeps_past_dates = by_ms < 0 && self.replica().common_version() >= 17;
+        change.keeps_past_dates = by_ms < 0;
         if !dry_run {
             let command = if change.keeps_past_dates {
                 Command::SetTimeBack { offset, next_times }

@@ -1,7 +1,7 @@
 //! Admin operations on users. The state machine checks names, tokens and limits.
 
 use super::context::AdminContext;
-use super::drafts::Draft;
+use super::drafts::{Draft, finished};
 use crate::core::machine::{Command, LaterRightsChange, RightsChange, unknown_user};
 use crate::transport::Net;
 use crate::types::{Name, Rejection, Rights, TokenDigest, User};
@@ -81,41 +81,20 @@ impl<N: Net> AdminContext<N> {
     }
 }
 
-/// The oldest command that can make a change. Older members can read it if it grants and withdraws no newer
-/// kind of right.
 pub(super) fn draft_user_change(name: Name, change: UserChange) -> Draft {
-    Box::new(move |machine| {
-        let UserChange {
-            publish,
-            consume,
-            manage,
-            role,
-            max_connections,
-            hosts,
-            consume_proxies,
-            read,
-            append,
-            ..
-        } = change;
-        let change = RightsChange { publish, consume, manage, role, max_connections };
-        let old = machine.user(&name).map(|user| user.rights.clone()).unwrap_or_default();
-        let proxies =
-            consume_proxies.filter(|new| !(new.is_empty() && old.consume_proxies.is_empty()));
-        let read = read.filter(|new| !(new.is_empty() && old.read.is_empty()));
-        let append = append.filter(|new| !(new.is_empty() && old.append.is_empty()));
-        if append.is_some() {
-            let later = Box::new(LaterRightsChange { hosts, proxies, read, append });
-            return Ok(Command::ChangeUserWithAppend { name, change, later });
-        }
-        Ok(match (read, proxies, hosts) {
-            (Some(read), proxies, hosts) => {
-                Command::ChangeUserWithRead { name, change, hosts, proxies, read }
-            }
-            (None, Some(proxies), hosts) => {
-                Command::ChangeUserWithProxies { name, change, hosts, proxies }
-            }
-            (None, None, Some(hosts)) => Command::ChangeUserWithHosts { name, change, hosts },
-            (None, None, None) => Command::ChangeUser { name, change },
-        })
-    })
+    let UserChange {
+        publish,
+        consume,
+        manage,
+        role,
+        max_connections,
+        hosts,
+        consume_proxies,
+        read,
+        append,
+        ..
+    } = change;
+    let change = RightsChange { publish, consume, manage, role, max_connections };
+    let later = Box::new(LaterRightsChange { hosts, proxies: consume_proxies, read, append });
+    finished(Command::ChangeUserWithAppend { name, change, later })
 }

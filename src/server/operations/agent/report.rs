@@ -205,7 +205,7 @@ impl Reporter {
         Ok(())
     }
 
-    /// A failure needs no handling: the leader then calls the weights stale, or is too old to care.
+    /// A failure needs no handling: the leader then calls the weights stale.
     async fn report_balancer(&self, stops: bool) {
         if let Some((name, pool)) = self.balancer.as_ref().zip(self.pool.as_ref()) {
             let _ = timeout(INTERVAL, self.admin.report_balancer(name, pool, stops)).await;

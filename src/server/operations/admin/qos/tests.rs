@@ -128,19 +128,6 @@ fn on_filter_error_is_inherited_and_reported_with_its_source() {
 }
 
 #[test]
-fn only_an_added_property_needs_the_new_command() {
-    let channel = Rig::new().machine.channel_by_name(&Name::default_channel()).unwrap().id();
-    let command = |settings: Vec<QosSetting>| {
-        let entries: Vec<_> = settings.into_iter().map(QosEntry::from).collect();
-        set_command(machine::Target::Channel(channel), &entries)
-    };
-    let (old, new) = ((QosKey::ACK_WAIT, Some(5)), (QosKey::ON_FILTER_ERROR, None));
-    assert!(matches!(command(vec![old]), Command::SetQos { .. }));
-    assert!(matches!(command(vec![old, new]), Command::ChangeQos { .. }));
-    assert_eq!(new.0.since(), FILTERS_SINCE);
-}
-
-#[test]
 fn only_what_can_be_set_on_a_level_is_told_of_it() {
     let rig = Rig::new();
     for level in [Level::Channel, Level::Admin, Level::Proxy] {
@@ -185,19 +172,5 @@ fn a_spec_is_parsed_whole_or_rejected_with_all_its_faults() {
     assert_eq!(rejection.code, Code::InvalidQos);
     for said in ["proxy 'p'", "bad_property", "unavailable_property", "bad_value", "4294967295"] {
         assert!(rejection.message.contains(said), "{said}: {rejection}");
-    }
-}
-
-#[test]
-fn only_long_delays_and_periods_need_protocol_16() {
-    for (key, text, since) in [
-        (QosKey::REDELIVERY_DELAY, "125s/1h", 0),
-        (QosKey::REDELIVERY_DELAY, "1m/2h", 16),
-        (QosKey::RATE_LIMIT, "30/s", 0),
-        (QosKey::RATE_LIMIT, "30/m", 16),
-    ] {
-        let target = machine::Target::Proxy(crate::types::ProxyId(3));
-        let command = set_command(target, &[QosEntry::parse(key, text).unwrap()]);
-        assert_eq!(command.since(), since, "{text}");
     }
 }

@@ -20,8 +20,8 @@ pub struct Hosts {
     /// Of this node's latest tenure.
     pub watch: Mutex<Option<(Tenure, Watch)>>,
     pub last: Mutex<LastKnown>,
-    /// The connection to a leader's peer port, and its protocol version.
-    pub link: Mutex<Option<(NodeId, AdminServiceClient, u16)>>,
+    /// The connection to a leader's peer port.
+    pub link: Mutex<Option<(NodeId, AdminServiceClient)>>,
 }
 
 /// What this node has published as leader. The lock keeps the events in order.
@@ -43,6 +43,6 @@ pub struct Deployment {
     pub founders: Vec<String>,
     pub advertise_host: Option<String>,
     pub event_bytes_max: Option<usize>,
-    /// Whether this run has seen all founders vote. A cluster of protocol 12 has no other record of it.
+    /// Whether this run has seen all founders vote. Until `@system` exists, there is no other record of it.
     pub was_complete: AtomicBool,
 }

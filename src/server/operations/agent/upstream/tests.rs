@@ -83,7 +83,7 @@ async fn a_client_gets_the_best_node_or_the_reason() {
 async fn the_hello_passes_unchanged_and_the_leader_is_remembered() {
     let (upstream, hellos) = servers("ffL").await;
     let mut hello = Hello::new(Service::Data, "shop");
-    (hello.token, hello.cluster, hello.version_max) = ("s3cret".into(), Some(ClusterId(1)), 12);
+    (hello.token, hello.cluster, hello.version_max) = ("s3cret".into(), Some(ClusterId(1)), 99);
     for attempts in [3, 1] {
         assert!(upstream.connect(&hello).await.is_ok());
         let wanted = Hello { leader_only: true, ..hello.clone() };

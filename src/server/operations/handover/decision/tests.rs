@@ -43,7 +43,7 @@ fn only_a_clearly_faster_voter_takes_over() {
         ("the faster disk is starved", us(20_000, 100), vec![us(500, 15_000)], None),
         ("the free processor has a slow disk", us(500, 5_000), vec![hdd], None),
         ("a slow follower", ssd, vec![us(100_000, 50_000), ssd], None),
-        ("alone, or among older members", us(900_000, 900_000), vec![], None),
+        ("alone", us(900_000, 900_000), vec![], None),
     ] {
         let found = first_handover(vec![round(leader, &voters); 100]);
         assert_eq!(found, expected.map(|(cause, to)| (ROUNDS, cause, to)), "{case}");
