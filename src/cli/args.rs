@@ -29,6 +29,7 @@ mod webhook;
 
 use std::path::PathBuf;
 
+use aqueduct_client::unstable::QosEntry;
 use clap::{Args, Parser, Subcommand};
 use serde::Serialize;
 
@@ -56,7 +57,7 @@ pub use super::support::options::Common;
 pub use super::support::output::Format;
 use super::support::values::{history_age, property_value, retention, seconds};
 use crate::node::ByteSize;
-use crate::types::{Name, QosSetting};
+use crate::types::Name;
 
 /// A replicated message broker for events and jobs.
 ///
@@ -96,12 +97,7 @@ pub enum Command {
     /// Reject an event that was received with --ack manual: redeliver it, or dead-letter it
     Nack(Nack),
     /// Renew or shorten the lease of an event that was received with --ack manual
-    #[command(name = "touch")]
-    TouchWithLease(Touch),
-    /// `touch` without its flags. It is never parsed, and kept for programs that build it.
-    #[doc(hidden)]
-    #[command(skip)]
-    Touch(Token),
+    Touch(Touch),
     /// Act as a pull supplier: the cluster polls for the lines of a file or of stdin
     #[command(after_help = "Examples:
   aqueduct serve orders --lane meter --file readings.txt
@@ -525,7 +521,7 @@ pub struct ChannelCreate {
     /// Set a QoS property, such as max_queue_length=1000; repeatable. `aqueduct qos properties`
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosSetting>,
+    pub qos: Vec<QosEntry>,
     /// Succeed if the channel exists with these properties.
     #[arg(long)]
     pub if_missing: bool,

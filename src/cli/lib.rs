@@ -239,10 +239,7 @@ async fn dispatch(common: &Common, command: &Command) -> Result<Exit, Failure> {
         Command::Pull(flags) => receive::pull(common, flags).boxed_local(),
         Command::Ack(flags) => receive::ack(common, flags).boxed_local(),
         Command::Nack(flags) => receive::nack(common, flags).boxed_local(),
-        Command::TouchWithLease(flags) => {
-            receive::touch(common, &flags.token, flags.lease).boxed_local()
-        }
-        Command::Touch(token) => receive::touch(common, token, None).boxed_local(),
+        Command::Touch(flags) => receive::touch(common, &flags.token, flags.lease).boxed_local(),
         Command::Log(args::Log::Dump(flags)) => return dump::log(common, flags),
         Command::Snapshot(args::Snapshot::Dump(flags)) => return dump::snapshot(common, flags),
         Command::Backup(flags) => {

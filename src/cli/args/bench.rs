@@ -1,10 +1,11 @@
 //! Arguments of `bench`.
 
+use aqueduct_client::unstable::QosEntry;
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::node::ByteSize;
 use crate::support::values;
-use crate::types::{Name, QosSetting};
+use crate::types::Name;
 
 #[derive(Debug, Subcommand)]
 pub enum Bench {
@@ -436,7 +437,7 @@ pub struct BenchOrder {
     pub timeouts: u16,
     /// Set a QoS property of the consumer, such as order_policy=priority; repeatable.
     #[arg(long = "qos", value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = values::property_value)]
-    pub qos: Vec<QosSetting>,
+    pub qos: Vec<QosEntry>,
 }
 
 /// How events reach a consumer.

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use aqueduct_client::unstable::QosEntry;
 use clap::{Args, Subcommand};
 
 use crate::support::values::{item, property_value, server};
-use crate::types::{Name, QosSetting, TypePattern};
+use crate::types::{Name, TypePattern};
 
 /// A bridge transfers events between this cluster and another, over a connection that this one
 /// opens.
@@ -128,7 +129,7 @@ pub struct BridgeAdd {
     /// Set a QoS property on the proxies that queue the bridge's events; repeatable. `aqueduct qos
     /// properties` lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosSetting>,
+    pub qos: Vec<QosEntry>,
     /// Succeed if the bridge exists with these settings. Its token is not compared, and stays.
     #[arg(long)]
     pub if_missing: bool,
@@ -191,7 +192,7 @@ pub struct BridgeSet {
     /// Set a QoS property on the proxies that queue the bridge's events, or unset it with `inherit`;
     /// repeatable.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosSetting>,
+    pub qos: Vec<QosEntry>,
     /// Do not ask for confirmation if something would be lost.
     #[arg(long, short)]
     pub yes: bool,

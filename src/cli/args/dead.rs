@@ -53,18 +53,13 @@ Examples:
     /// Delete dead letters permanently
     #[command(after_help = "Example:
   aqueduct dead drop orders 17 20..25")]
-    #[command(name = "drop")]
-    Remove {
+    Drop {
         #[command(flatten)]
         letters: DeadLetterSelection,
         /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
     },
-    /// `drop` without its flag. It is never parsed, and kept for programs that build it.
-    #[doc(hidden)]
-    #[command(skip)]
-    Drop(DeadLetterSelection),
 }
 
 /// The dead letters that a command applies to.

@@ -8,7 +8,7 @@ use crate::support::values::{
     property_change, property_text, property_value, proxy_property, start, type_pattern,
 };
 use crate::types::parse::millis;
-use crate::types::{Name, QosSetting, Side, Start, TypePattern};
+use crate::types::{Name, Side, Start, TypePattern};
 use crate::wire::admin::Target;
 
 #[derive(Debug, Subcommand)]
@@ -130,8 +130,8 @@ pub enum Admin {
     /// Show an admin with its QoS and its proxies or lanes
     Show(AdminName),
     /// Remove an admin with its proxies or lanes; suppliers on those lanes are stopped
-    #[command(name = "rm", visible_alias = "delete")]
-    Remove {
+    #[command(visible_alias = "delete")]
+    Rm {
         #[command(flatten)]
         of: AdminName,
         /// Do not ask for confirmation if something would be lost.
@@ -141,10 +141,6 @@ pub enum Admin {
         #[arg(long)]
         dry_run: bool,
     },
-    /// `rm` without its flag. It is never parsed, and kept for programs that build it.
-    #[doc(hidden)]
-    #[command(skip)]
-    Rm(AdminName),
     /// Add event type patterns to an admin's subscription
     #[command(after_help = SUBSCRIBE_HELP)]
     Subscribe(AdminTypes),
@@ -163,7 +159,7 @@ pub struct AdminCreate {
     /// Set a QoS property, such as order_policy=priority; repeatable. `aqueduct qos properties`
     /// lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosSetting>,
+    pub qos: Vec<QosEntry>,
     /// Event types that the admin's proxies receive, such as 'telecom::*'; repeatable
     /// [default: all].
     #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
@@ -229,8 +225,8 @@ pub enum Proxy {
     /// Show a proxy's delivery settings, QoS and event counts
     Show(ProxyName),
     /// Remove a durable proxy; its unsettled events are no longer retained for it
-    #[command(name = "rm", visible_alias = "delete")]
-    Remove {
+    #[command(visible_alias = "delete")]
+    Rm {
         #[command(flatten)]
         of: ProxyName,
         /// Do not ask for confirmation if something would be lost.
@@ -240,10 +236,6 @@ pub enum Proxy {
         #[arg(long)]
         dry_run: bool,
     },
-    /// `rm` without its flag. It is never parsed, and kept for programs that build it.
-    #[doc(hidden)]
-    #[command(skip)]
-    Rm(ProxyName),
     /// Add event type patterns to a proxy's subscription
     #[command(after_help = SUBSCRIBE_HELP)]
     Subscribe(ProxyTypes),

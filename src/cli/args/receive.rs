@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use aqueduct_client::unstable::QosEntry;
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 use clap::{Args, ValueEnum};
 
 use crate::support::values::{end, lease, property_value, seconds, start, type_pattern};
 use crate::types::parse::End;
-use crate::types::{Name, QosSetting, Start, TypePattern};
+use crate::types::{Name, Start, TypePattern};
 
 #[derive(Debug, Args)]
 pub struct Subscribe {
@@ -111,7 +112,7 @@ pub struct ConsumerSettings {
     /// Set a QoS property of a new consumer, such as order_policy=priority; repeatable. Must match
     /// the value of an existing consumer. `aqueduct qos properties` lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
-    pub qos: Vec<QosSetting>,
+    pub qos: Vec<QosEntry>,
 }
 
 /// How `sub` settles events.

@@ -11,7 +11,7 @@ use super::proxies::lane_name;
 use super::qos::{brief, values};
 use crate::args::{Admin, AdminCreate, AdminName, AdminTypes, Common};
 use crate::server::actions;
-use crate::server::reports::{filters_of, other_qos, other_subscription};
+use crate::server::reports::{other_qos, other_subscription};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, expression, output, values};
@@ -26,9 +26,7 @@ pub async fn run(common: &Common, command: &Admin) -> Result<Exit, Failure> {
         Admin::Create(flags) => create(common, flags).await?,
         Admin::Ls { channel } => list(common, channel).await?,
         Admin::Show(of) => show(common, of).await?,
-        Admin::Remove { of, .. } | Admin::Rm(of) => {
-            let yes = matches!(command, Admin::Remove { yes: true, .. });
-            let dry_run = matches!(command, Admin::Remove { dry_run: true, .. });
+        &Admin::Rm { ref of, yes, dry_run } => {
             let AdminName { channel, name, .. } = of;
             let admin = connect::admin(common)?;
             let action = actions::remove_admin(&admin, channel, of.side(), name).await?;
@@ -74,7 +72,7 @@ async fn create(common: &Common, flags: &AdminCreate) -> Result<(), Failure> {
     let outcome = admin_client.create_admin_with(channel, side, name, &qos, &wanted).await;
     if flags.if_missing && existing::is_refused(&outcome, Code::AdminExists) {
         let above = admin_client.channel(channel).await?.value;
-        let filters = filters_of(&admin_client, channel).await?;
+        let filters = admin_client.filters(channel).await?.value;
         let filter = filters.admin(side, name).and_then(|admin| admin.filter.as_deref());
         if let Some(found) = above.admin(side, name) {
             let wanted = with_existing_text(wanted, filter);
@@ -163,7 +161,7 @@ fn subscribed(answer: &Answer<Subscribed>) -> String {
 async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
     let admin_client = connect::admin(common)?;
     let answer = admin_client.admins(channel).await?;
-    let (admins, filters) = (&answer.value.admins, filters_of(&admin_client, channel).await?);
+    let (admins, filters) = (&answer.value.admins, admin_client.filters(channel).await?.value);
     let mut document = json!(answer);
     for (index, admin) in admins.iter().enumerate() {
         document["admins"][index]["filter"] = json!(filter_of(admin, &filters));
@@ -224,7 +222,7 @@ async fn show(common: &Common, of: &AdminName) -> Result<(), Failure> {
         Side::Consumer => (proxies.filter(|p| p.admin == of.name).cloned().collect(), Vec::new()),
         Side::Supplier => (Vec::new(), lanes.filter(|l| l.admin == of.name).cloned().collect()),
     };
-    let filters = filters_of(&admin_client, &of.channel).await?;
+    let filters = admin_client.filters(&of.channel).await?.value;
     let filter = filter_of(&admin, &filters).map(String::from);
     let detail = AdminDetail { admin, filter, properties, members: proxies, lanes };
     output::result(common.output, &detail, |detail| {

@@ -8,11 +8,10 @@ use serde_json::{Value, json};
 
 pub use self::text::table;
 use super::existing::{self, Existing};
-use super::filter::report::lookup_bridges;
 use super::losses::Review;
 use crate::args::{Bridge, BridgeAdd, BridgeSet, Common};
 use crate::server::actions;
-use crate::server::reports::{bridge_warnings, details_of_bridges};
+use crate::server::reports::bridge_warnings;
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
@@ -35,7 +34,7 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
         Bridge::Ls => {
             let answer = admin.bridges().await?;
             let (details, filters) =
-                (details_of_bridges(&admin).await?, lookup_bridges(&admin).await?);
+                (admin.bridge_details().await?.value, admin.bridge_filters().await?.value);
             let (bridges, mut document) = (&answer.value.bridges, json!(answer));
             for (index, bridge) in bridges.iter().enumerate() {
                 complete(&mut document["bridges"][index], bridge, &details, &filters);
@@ -45,7 +44,7 @@ pub async fn run(common: &Common, command: &Bridge) -> Result<Exit, Failure> {
         Bridge::Show { name } => {
             let answer = find(&admin, name).await?;
             let (details, filters) =
-                (details_of_bridges(&admin).await?, lookup_bridges(&admin).await?);
+                (admin.bridge_details().await?.value, admin.bridge_filters().await?.value);
             let mut document = json!(answer);
             complete(&mut document, &answer.value, &details, &filters);
             let details = details.bridges.get(name).cloned().unwrap_or_default();
@@ -74,7 +73,7 @@ async fn add(admin: &Admin, common: &Common, flags: &BridgeAdd) -> Result<(), Fa
     let outcome = admin.define_bridge(name, &spec).await;
     if flags.if_missing && existing::is_refused(&outcome, Code::BridgeExists) {
         let found = find(admin, name).await?;
-        let filters = lookup_bridges(admin).await?;
+        let filters = admin.bridge_filters().await?.value;
         let mut report = json!(found);
         complete(&mut report, &found.value, &BridgeDetailList::default(), &filters);
         let existing = Existing {

@@ -11,7 +11,7 @@ use super::qos::brief;
 
 use crate::args::{Channel, ChannelCreate, Common};
 use crate::server::actions;
-use crate::server::reports::{filters_of, if_supported, other_qos};
+use crate::server::reports::other_qos;
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, output, values};
@@ -46,17 +46,15 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
         }
         Channel::Ls => output::result(common.output, &admin.channel_listing().await?, list),
         Channel::Show { name } => {
-            let (answer, filters) = (admin.channel(name).await?, filters_of(&admin, name).await?);
+            let (answer, filters) = (admin.channel(name).await?, admin.filters(name).await?.value);
             let ids = super::dedup::line(&admin, name).await?;
-            let records = if_supported(admin.records(name).await)?;
-            let ids = records.iter().map(records_line).collect::<String>() + &ids;
-            let added = if_supported(admin.labels(name).await)?;
-            let labels = added.iter().flat_map(|list| label_lines(&list.labels));
-            let ids = labels.fold(ids, |text, label| format!("{text}label        {label}\n"));
-            let added = added.map(|list| BTreeMap::from([("labels", list.labels)]));
-            let report = Extended { report: &answer, added };
-            let added = records.map(|records| BTreeMap::from([("records", records)]));
-            let shown = Extended { report, added };
+            let records = admin.records(name).await?.value;
+            let labels = admin.labels(name).await?.value.labels;
+            let ids = records_line(&records) + &ids;
+            let ids = label_lines(&labels)
+                .fold(ids, |text, label| format!("{text}label        {label}\n"));
+            let report = Extended { report: &answer, added: BTreeMap::from([("labels", labels)]) };
+            let shown = Extended { report, added: BTreeMap::from([("records", records)]) };
             output::result(common.output, &shown, |_| show(&answer.value, &filters, &ids));
         }
         Channel::Label { name, set, remove } => {

@@ -86,12 +86,7 @@ fn time_effects(change: &TimeChange) -> String {
     if change.after_ms < change.before_ms {
         text += "\nSo waiting events that have a date as their start or stop time will start or stop \
                  early, by as much as the time goes back.";
-        text += if change.keeps_past_dates {
-            "\nEvents keep their times of acceptance, unless those would lie in the future."
-        } else {
-            "\nAll times of acceptance go back too, so a seek by time can skip events. To keep them, \
-             first upgrade all nodes to 0.5.0 and remove their protocol_version_max."
-        };
+        text += "\nEvents keep their times of acceptance, unless those would lie in the future.";
     }
     if let count @ 1.. = change.schedules_repeating {
         text += &format!("\nSchedules that will fire again for times that have fired: {count}.");

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use super::existing::{self, Existing};
 use crate::args::{ClusterAdd, Clusters, Common, Format};
 use crate::client::AdminError;
-use crate::server::reports::if_supported;
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Interrupts;
@@ -27,7 +26,7 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
     match command {
         Clusters::Ls => {
             let answer = admin.clusters().await?;
-            let details = if_supported(admin.member_details().await)?.unwrap_or_default();
+            let details = admin.member_details().await?.value;
             output::result(common.output, &with_details(&answer, &details), |_| {
                 table(&answer, &details)
             });
@@ -38,7 +37,7 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
                 admin.permit_relay(name, *relay).await?;
             }
             let answer = admin.permit_cluster(name, publish.clone(), consume.clone()).await?;
-            let details = if_supported(admin.member_details().await)?.unwrap_or_default();
+            let details = admin.member_details().await?.value;
             output::result(common.output, &with_details(&answer, &details), |_| {
                 let known = answer.value.clusters.iter().find(|known| known.name == *name);
                 let relay = details.members.get(name).is_some_and(|member| member.relay);
@@ -104,10 +103,6 @@ async fn add(admin: &Admin, format: Format, flags: &ClusterAdd) -> Result<Exit, 
     }
     let (token, member) = new_member(flags)?;
     let mut relay = flags.relay == Some(true);
-    if relay {
-        // An older cluster refuses this, before anything has changed.
-        admin.member_details().await?;
-    }
     let mut interrupts = Interrupts::catch()?;
     let outcome = tokio::select! { biased;
         outcome = admin.add_cluster(&member) => outcome.map(drop),
@@ -160,7 +155,7 @@ async fn compare(admin: &Admin, flags: &ClusterAdd) -> Result<Option<Existing>, 
     else {
         return Ok(None);
     };
-    let details = if_supported(admin.member_details().await)?.unwrap_or_default();
+    let details = admin.member_details().await?.value;
     let relay = details.members.get(name).is_some_and(|member| member.relay);
     Ok(Some(Existing {
         what: format!("member cluster '{name}'"),

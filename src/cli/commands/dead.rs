@@ -36,9 +36,8 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
             let action = Action::Replay { to_all: *to_all };
             return apply(common, &admin, letters, Seq::MAX, action).await;
         }
-        Dead::Remove { letters, .. } | Dead::Drop(letters) => {
-            let yes = matches!(command, Dead::Remove { yes: true, .. });
-            let through = if confirm::is_wanted(yes) {
+        Dead::Drop { letters, yes } => {
+            let through = if confirm::is_wanted(*yes) {
                 confirm_drop(&admin, letters).await?
             } else {
                 Seq::MAX

@@ -2,19 +2,14 @@
 
 use std::time::Duration;
 
-use crate::client::AdminError;
 use crate::support::connect::Admin;
 use crate::support::exit::Failure;
 use crate::support::output::count;
-use crate::types::{Code, Name};
+use crate::types::Name;
 
-/// The line about a channel's ids. It is empty if the channel has none, or the cluster's protocol
-/// version does not report them.
+/// The line about a channel's ids. It is empty if the channel has none.
 pub async fn line(admin: &Admin, channel: &Name) -> Result<String, Failure> {
-    let report = match admin.dedup(channel).await {
-        Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => Default::default(),
-        answer => answer?.value,
-    };
+    let report = admin.dedup(channel).await?.value;
     if report.ids == 0 && report.forgotten_early == 0 {
         return Ok(String::new());
     }

@@ -121,7 +121,7 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
     if let Some((key, refusal)) = webhooks::find_forbidden(&admin, &cluster, &plan.changes).await? {
         return Err(source.failure(file.refusal(key, refusal)));
     }
-    let order = Order::of(&plan.changes, &cluster, &secrets);
+    let order = Order::of(&plan.changes, &secrets);
     if let Some((key, refusal)) = forecast::add(&admin, &order, &mut plan.changes).await? {
         return Err(source.failure(file.refusal(&key, refusal)));
     }

@@ -8,7 +8,6 @@ use super::losses::Review;
 
 use crate::args::{Common, Filter, FilterTarget};
 use crate::server::actions;
-use crate::server::reports::filters_of;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, expression, output};
 use crate::types::{Level, Side};
@@ -25,7 +24,7 @@ pub async fn run(common: &Common, command: &Filter) -> Result<Exit, Failure> {
             change(Review { common, yes: false, dry_run: false }, target, None).await?
         }
         Filter::Ls { channel } => {
-            let filters = filters_of(&connect::admin(common)?, channel).await?;
+            let filters = connect::admin(common)?.filters(channel).await?.value;
             output::result(common.output, &filters, list);
         }
         Filter::Test(flags) => test::run(common, flags).await?,

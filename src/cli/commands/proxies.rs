@@ -14,9 +14,7 @@ use super::qos::brief;
 use super::{repair, webhook};
 use crate::args::{Common, Proxy, ProxyCreate, ProxyName, ProxyOrLane, ProxyTypes};
 use crate::server::actions;
-use crate::server::reports::{
-    FilterFields, backlogs_of, filters_of, filters_of_proxy, start_warnings, state_text,
-};
+use crate::server::reports::{FilterFields, start_warnings, state_text};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, expression, output, values};
@@ -32,9 +30,7 @@ pub async fn run(common: &Common, command: &Proxy) -> Result<Exit, Failure> {
         Proxy::Create(flags) => return create(common, flags).await,
         Proxy::Ls { channel } => list(common, channel).await?,
         Proxy::Show(of) => show(common, of).await?,
-        Proxy::Remove { of, .. } | Proxy::Rm(of) => {
-            let yes = matches!(command, Proxy::Remove { yes: true, .. });
-            let dry_run = matches!(command, Proxy::Remove { dry_run: true, .. });
+        &Proxy::Rm { ref of, yes, dry_run } => {
             let ProxyName { channel, name } = of;
             let admin = connect::admin(common)?;
             let action = actions::remove_proxy(&admin, channel, name).await?;
@@ -109,8 +105,8 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
     }
     let report = admin_client.create_proxy(&flags.of.channel, &spec).await?;
     // The proxy exists now, so a failed lookup must not fail the command.
-    let filters = filters_of_proxy(&admin_client, &flags.of.channel, &spec.name).await.ok();
-    let added = filters.map(|filters| proxy_fields(&filters, &spec.name));
+    let filters = admin_client.proxy_filters(&flags.of.channel, &spec.name).await.ok();
+    let added = filters.map(|filters| proxy_fields(&filters.value, &spec.name));
     output::result(common.output, &Extended { report, added }, |Extended { report, added }| {
         let head = webhook::report::created(&report.value);
         format!("{head}\n{}", added.as_ref().map(filter_lines).unwrap_or_default())
@@ -194,13 +190,13 @@ const SHARED: &str = "shared: push, default QoS";
 async fn list(common: &Common, channel: &Name) -> Result<(), Failure> {
     let admin_client = connect::admin(common)?;
     let report = admin_client.channel(channel).await?.value;
-    let filters = filters_of(&admin_client, channel).await?;
+    let filters = admin_client.filters(channel).await?.value;
     let head = match report.best_effort {
         true => format!("channel {channel}{}\n\n", output::best_effort_note(true)),
         false => String::new(),
     };
     let webhooks = webhook::report::lookup(&admin_client, channel).await?;
-    let backlogs = backlogs_of(&admin_client, channel, None).await?;
+    let backlogs = admin_client.backlogs(channel, None).await?.value;
     let mut tables = vec![consumers(&report, &filters, &backlogs), suppliers(&report)];
     tables.extend((!webhooks.is_empty()).then(|| webhook::report::table(&webhooks)));
     let text = format!("{head}{}", tables.join("\n\n"));

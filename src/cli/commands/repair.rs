@@ -49,7 +49,7 @@ pub async fn seek(common: &Common, flags: &ProxySeek) -> Result<(), Failure> {
     let review = Review { common, yes: flags.yes, dry_run: flags.dry_run };
     let Some(answer) = review.run(action).await? else { return Ok(()) };
     let ProxyMoved { before, proxy, position, warning, .. } = &answer.value;
-    // An older leader makes no forecast.
+    // The forecast has usually given this warning already.
     if let Some(warning) = warning.as_ref().filter(|_| !has_warned) {
         output::warn(warning, "");
     }

@@ -21,9 +21,6 @@ pub const FOREVER_SECS: f64 = 315_360_000.0;
 /// The default port of a server address.
 const CLIENT_PORT: u16 = 7400;
 
-/// More than any `rate_limit`. See [`property_value`].
-const PERIOD_FACTOR: i64 = 1 << 32;
-
 /// The hint for errors about properties.
 const PROPERTIES_HINT: &str = concat!(advice!(qos_properties), " lists names, levels and values");
 
@@ -81,16 +78,12 @@ pub fn proxy_property(text: &str) -> Result<QosEntry, String> {
 }
 
 /// The same for any other new object. Read the results with [`settings`].
-///
-/// The released types of these flags hold one number, so a rate carries its period in its upper half.
-pub fn property_value(text: &str) -> Result<QosSetting, String> {
+pub fn property_value(text: &str) -> Result<QosEntry, String> {
     let entry = proxy_property(text)?;
     if entry.channel().is_some() {
         return Err(format!("set {} with `proxy create` or `qos set --proxy`", entry.key()));
     }
-    let (key, value) = entry.setting();
-    let period_ms = entry.settings().nth(1).and_then(|(_, ms)| ms).unwrap_or(0);
-    Ok((key, value.map(|value| value + period_ms * PERIOD_FACTOR)))
+    Ok(entry)
 }
 
 /// Splits `PROPERTY=VALUE`, and checks only what the cluster cannot validate.
@@ -134,25 +127,18 @@ pub fn qos(level: Level, changes: &[QosSetting]) -> Result<Qos, Failure> {
 
 /// Checks changes like [`check`], and returns them as a request carries them.
 pub fn qos_spec(level: Level, changes: &[QosEntry]) -> Result<QosSpec, Failure> {
-    check(level, &changes.iter().flat_map(QosEntry::settings).collect::<Vec<_>>())?;
+    check(level, &settings(changes))?;
     Ok(changes.iter().map(|entry| (entry.key().to_string(), entry.text())).collect())
 }
 
-/// All that these results of [`property_value`] set.
-pub fn settings(values: &[QosSetting]) -> Vec<QosSetting> {
-    let split = |setting: &QosSetting| match *setting {
-        (key, Some(rate)) if key == QosKey::RATE_LIMIT && rate >= PERIOD_FACTOR => vec![
-            (key, Some(rate % PERIOD_FACTOR)),
-            (QosKey::RATE_LIMIT_PERIOD, Some(rate / PERIOD_FACTOR)),
-        ],
-        other => vec![other],
-    };
-    values.iter().flat_map(split).collect()
+/// All that these entries set: a rate such as `30/m` sets its period too.
+pub fn settings(entries: &[QosEntry]) -> Vec<QosSetting> {
+    entries.iter().flat_map(QosEntry::settings).collect()
 }
 
 /// Combines `--qos` properties with the flags that are shorthand for a property.
 pub fn with_flags<const N: usize>(
-    named: &[QosSetting],
+    named: &[QosEntry],
     flags: [(QosKey, Option<u64>); N],
 ) -> Vec<QosSetting> {
     // Saturate, so that the range check reports a value that is too large.

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use super::reports::{DroppedEvents, details_of_bridges, forecast_one};
+use super::reports::{DroppedEvents, forecast_one};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{
@@ -247,7 +247,7 @@ async fn waiting(
     is_removed: &(dyn Fn(Direction, &Name) -> bool + Sync),
 ) -> Result<Vec<DroppedEvents>, AdminError> {
     let bridges = admin.bridges().await?.value.bridges;
-    let details = details_of_bridges(admin).await?;
+    let details = admin.bridge_details().await?.value;
     let bridge = bridges.iter().find(|bridge| bridge.name == *name);
     Ok(bridge.map_or_else(Vec::new, |bridge| DroppedEvents::of(bridge, &details, is_removed)))
 }

@@ -11,59 +11,19 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 pub use self::damage::{find_damage, next_of_proxy, next_of_subscriber, unreadable_event};
-pub use self::forecast::{forecast, forecast_one, start_warnings};
+pub use self::forecast::{forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
 pub use self::job_status::{JobStatusReport, job_status_report};
 pub(crate) use self::search::id_filter;
 pub use self::search::{explain_by_id, find_letters};
 pub use self::until::Until;
-use crate::client::{AdminClient, AdminError};
+use crate::client::AdminClient;
 use crate::transport::Network;
 use crate::types::{
-    Code, Direction, Domain, FilterError, Level, Name, OnFilterError, PropertyValue, Qos, QosKey,
+    Direction, Domain, FilterError, Level, Name, OnFilterError, PropertyValue, Qos, QosKey,
     Subscription, advice,
 };
-use crate::wire::admin::{
-    Answer, BacklogList, BridgeDetailList, BridgeReport, ChannelFilters, ProxyFilter,
-};
-
-/// `None` if the cluster's protocol version lacks the operation, and so has nothing to report.
-pub fn if_supported<T>(answer: Result<Answer<T>, AdminError>) -> Result<Option<T>, AdminError> {
-    match answer {
-        Err(AdminError::Refused(rejection)) if rejection.code == Code::VersionMismatch => Ok(None),
-        answer => Ok(Some(answer?.value)),
-    }
-}
-
-/// The filters of a channel. There are none in a cluster whose protocol version lacks them.
-pub async fn filters_of(
-    admin: &AdminClient<Network>,
-    channel: &Name,
-) -> Result<ChannelFilters, AdminError> {
-    let filters = if_supported(admin.filters(channel).await)?;
-    Ok(filters.unwrap_or_else(|| ChannelFilters::new(channel.clone())))
-}
-
-/// Filters that include those of one proxy. Only an older cluster lists the whole channel for that.
-pub async fn filters_of_proxy(
-    admin: &AdminClient<Network>,
-    channel: &Name,
-    proxy: &Name,
-) -> Result<ChannelFilters, AdminError> {
-    match if_supported(admin.proxy_filters(channel, proxy).await)? {
-        Some(filters) => Ok(filters),
-        None => filters_of(admin, channel).await,
-    }
-}
-
-/// The backlogs of a channel's proxies, or of `only`. An older cluster reports none.
-pub async fn backlogs_of(
-    admin: &AdminClient<Network>,
-    channel: &Name,
-    only: Option<&Name>,
-) -> Result<BacklogList, AdminError> {
-    Ok(if_supported(admin.backlogs(channel, only.cloned()).await)?.unwrap_or_default())
-}
+use crate::wire::admin::{BridgeDetailList, BridgeReport, ProxyFilter};
 
 /// The state of a proxy or lane, given whether it and its admin are suspended.
 pub fn state_text(itself: bool, admin: bool) -> &'static str {
@@ -155,18 +115,11 @@ impl PropertyDefinition {
     }
 }
 
-/// The details of a bridge. An older cluster has none: the lag of its imports is not known.
-pub async fn details_of_bridges(
-    admin: &AdminClient<Network>,
-) -> Result<BridgeDetailList, AdminError> {
-    Ok(if_supported(admin.bridge_details().await)?.unwrap_or_default())
-}
-
 /// What keeps a bridge that was just defined or changed from running, each with a hint. The change
 /// stands whether or not this can be found out.
 pub async fn bridge_warnings(admin: &AdminClient<Network>, name: &Name) -> Vec<(String, String)> {
-    match if_supported(admin.check_bridge(name).await) {
-        Ok(check) => check.unwrap_or_default().warnings,
+    match admin.check_bridge(name).await {
+        Ok(check) => check.value.warnings,
         Err(error) => {
             let hint = format!("{} shows its state", advice!(bridge_show, name));
             vec![(format!("the bridge was not checked: {error}"), hint)]

@@ -22,7 +22,6 @@ pub fn plan(file: &File, cluster: &Cluster, plan: &Plan, dry_run: bool) -> Resul
     let only_looks = dry_run && cluster.rights.role.is_some();
     for change in &plan.changes {
         (if only_looks { Ok(()) } else { rights(cluster, change) })
-            .and_then(|()| version(cluster, change))
             .and_then(|()| possible(cluster, change))
             .and_then(|()| protection(cluster, plan, change))
             .map_err(|refusal| file.refusal(&change.key, refusal))?;
@@ -71,29 +70,6 @@ fn rights(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
         Some((right, of)) => lacks(&format!("the right `{right}` on '{of}'")),
         None => Ok(()),
     }
-}
-
-/// Refuses what came with protocol 16 or 17, if the cluster is older.
-fn version(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
-    let feature = match &change.new {
-        _ if cluster.makes_forecasts => None,
-        Some(Definition::User(of)) if !of.read.is_empty() => Some((17, "the right `read`")),
-        Some(Definition::Quota(_)) => Some((16, "quotas")),
-        Some(Definition::User(of)) if !of.consume_proxies.is_empty() => {
-            Some((16, "rights on proxies"))
-        }
-        Some(Definition::Schedule(of)) if of.spec.deadline_ms.is_some() => Some((16, "deadline")),
-        Some(Definition::Settings(of)) => of.qos.newest_property(),
-        Some(Definition::Bridge(of)) => of.qos.newest_property(),
-        _ => None,
-    };
-    let known = if cluster.quotas.is_some() { 16 } else { 15 };
-    let Some((_, feature)) = feature.filter(|(since, _)| *since > known) else { return Ok(()) };
-    // A file gives the period as a part of the rate, as in "600/m".
-    let is_period = feature == QosKey::RATE_LIMIT_PERIOD.definition().name;
-    let feature = if is_period { "a rate_limit that is not per second" } else { feature };
-    Err(Rejection::new(Code::VersionMismatch, format!("the cluster is too old for {feature}"))
-        .hint("upgrade all nodes, or leave that out"))
 }
 
 fn possible(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
@@ -204,7 +180,7 @@ fn references(file: &File, plan: &Plan) -> Result<(), Fault> {
 
 /// Counts what is created against the quotas that hold at that time.
 fn quotas(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
-    for quota in cluster.quotas.iter().flatten() {
+    for quota in &cluster.quotas {
         let key = Key::global(Kind::Quota, &quota.name);
         let Some(Definition::Quota(spec)) = plan.result.get(&key) else { continue };
         for &resource in QuotaResource::ALL {

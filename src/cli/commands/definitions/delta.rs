@@ -33,19 +33,17 @@ pub fn patterns(one: &Subscription, other: &Subscription) -> Vec<TypePattern> {
     one.iter().filter(|pattern| other.iter().all(|known| known != *pattern)).cloned().collect()
 }
 
-pub fn user(old: &Rights, new: &Rights) -> UserChange {
+pub fn user(new: &Rights) -> UserChange {
     let mut change = UserChange::default();
     change.publish = Some(new.publish.clone());
     change.consume = Some(new.consume.clone());
     change.manage = Some(new.manage.clone());
     change.role = Some(new.role);
     change.max_connections = Some(new.max_connections);
-    // Older clusters do not know these four.
-    change.append = (old.append != new.append).then(|| new.append.clone());
-    change.read = (old.read != new.read).then(|| new.read.clone());
-    change.hosts = (old.hosts != new.hosts).then(|| new.hosts.clone());
-    change.consume_proxies =
-        (old.consume_proxies != new.consume_proxies).then(|| new.consume_proxies.clone());
+    change.append = Some(new.append.clone());
+    change.read = Some(new.read.clone());
+    change.hosts = Some(new.hosts.clone());
+    change.consume_proxies = Some(new.consume_proxies.clone());
     change
 }
 

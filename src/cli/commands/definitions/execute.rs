@@ -4,7 +4,7 @@ use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 
 use super::model::{Definition, Key};
-use super::order::{self, Job, Order, Stage};
+use super::order::{Job, Order, Stage};
 use super::plan::Change;
 use super::{IN_FLIGHT, delta};
 use crate::client::AdminError;
@@ -14,7 +14,7 @@ use crate::support::connect::Admin;
 use crate::support::exit::Failure;
 use crate::support::interrupt::Shutdown;
 use crate::support::output;
-use crate::types::{Code, Qos, QosKey};
+use crate::types::{Qos, QosKey};
 use crate::wire::admin::{
     AcceptedLosses, AdminServiceRequest as Request, AdminServiceResponse as Response,
 };
@@ -43,12 +43,7 @@ pub async fn all<'a>(
     run.expect(order.protections.iter());
     run.stages(order.first).await;
     for step in order.steps {
-        if !order.has_steps || !run.step(&step, accepted.clone()).await {
-            step.iter().for_each(|job| run.progress[job.change].jobs_left -= 1);
-            let stages = order::one_by_one(changes, step);
-            run.expect(stages.iter().flatten());
-            run.stages(stages).await;
-        }
+        run.step(&step, accepted.clone()).await;
     }
     run.stages(order.last).await;
     run.stages(vec![order.protections]).await;
@@ -124,20 +119,19 @@ impl Run<'_> {
         }
     }
 
-    /// Makes the jobs in one step. Returns false, and makes none, if a member is too old for that.
-    async fn step(&mut self, jobs: &[Job], accepted: Option<AcceptedLosses>) -> bool {
+    /// Makes the jobs in one step.
+    async fn step(&mut self, jobs: &[Job], accepted: Option<AcceptedLosses>) {
         if !self.may_go_on() {
-            return true;
+            return;
         }
         let causes: Vec<usize> =
             jobs.iter().flat_map(|job| job.requests.iter().map(|_| job.change)).collect();
         let requests = jobs.iter().flat_map(|job| job.requests.clone()).collect();
         let answer = match self.admin.redefine(requests, accepted).await {
             Ok(answer) => answer.value,
-            Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => return false,
             Err(error) => {
                 self.failure = Some(error.into());
-                return true;
+                return;
             }
         };
         for warning in &answer.forecast.warnings {
@@ -155,7 +149,6 @@ impl Run<'_> {
             );
             warn_of_bridge(self.admin, &self.changes[job.change], &job.requests).await;
         }
-        true
     }
 }
 

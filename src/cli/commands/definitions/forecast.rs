@@ -6,14 +6,10 @@ use super::model::{Definition, Key, Kind};
 use super::order::Order;
 use super::plan::Change;
 use crate::client::AdminError;
-use crate::server::reports::forecast;
 use crate::support::connect::Admin;
 use crate::support::output;
 use crate::types::{Name, Rejection};
 use crate::wire::admin::AdminServiceRequest as Request;
-
-/// The protocol version that brought forecasts.
-const FORECASTS_SINCE: u16 = 17;
 
 /// Gives each change its losses. Returns the first change that the cluster would refuse, with the reason.
 pub async fn add(
@@ -27,12 +23,7 @@ pub async fn add(
         Request::CreateChannel { name, .. } => named.contains(name),
         other => matches!(other, Request::SetQuota { .. }),
     };
-    // Only the leader knows whether all members speak the protocol of a property. One such channel shows that.
-    let newest = channel_with_newest_property(changes);
-    let is_newest = |change: usize| {
-        newest.is_some() && changes.get(change).is_some_and(|change| change.key.channel == newest)
-    };
-    let first = order.first.iter().flatten().map(|job| (job, !is_newest(job.change)));
+    let first = order.first.iter().flatten().map(|job| (job, true));
     let others = order.steps.iter().chain(&order.last).flatten().map(|job| (job, false));
     let mut causes = Vec::new();
     let mut requests = Vec::new();
@@ -42,7 +33,7 @@ pub async fn add(
             requests.push(request.clone());
         }
     }
-    let answer = forecast(admin, requests).await?;
+    let answer = admin.forecast(requests).await?.value;
     let cause = |step: usize| causes.get(step).copied().unwrap_or_default();
     if let Some((step, refusal)) = answer.refusal {
         return Ok(changes.get(cause(step)).map(|change| (change.key.clone(), refusal)));
@@ -59,15 +50,6 @@ pub async fn add(
         }
     }
     Ok(None)
-}
-
-/// The channel whose changes need the newest protocol, if that is newer than forecasts.
-fn channel_with_newest_property(changes: &[Change]) -> Option<Name> {
-    let needs = changes.iter().filter_map(|change| {
-        let (since, _) = change.new.as_ref()?.settings()?.qos.newest_property()?;
-        (since > FORECASTS_SINCE).then_some((since, change.key.channel.clone()?))
-    });
-    needs.max().map(|(_, channel)| channel)
 }
 
 fn named_channels(changes: &[Change]) -> BTreeSet<Name> {

@@ -229,10 +229,7 @@ pub struct Cluster {
     /// All channels that the caller sees, also those whose definitions were not read.
     pub channels: BTreeMap<Name, ChannelEntry>,
     pub reports: BTreeMap<Name, ChannelReport>,
-    /// `None` if the cluster is older than protocol 16.
-    pub quotas: Option<Vec<QuotaReport>>,
-    /// Whether the leader speaks protocol 17.
-    pub makes_forecasts: bool,
+    pub quotas: Vec<QuotaReport>,
 }
 
 impl Cluster {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::model::{Cluster, Definition, Key, Kind};
+use super::model::{Definition, Key, Kind};
 use super::plan::Change;
 use super::requests;
 use super::secrets::Secrets;
@@ -29,12 +29,10 @@ pub struct Order {
     pub last: Vec<Stage>,
     /// Turns on the `loss_protection` of new channels, which would refuse their own limits and quotas.
     pub protections: Stage,
-    /// Whether the leader knows steps of several requests.
-    pub has_steps: bool,
 }
 
 impl Order {
-    pub fn of(changes: &[Change], cluster: &Cluster, secrets: &Secrets) -> Order {
+    pub fn of(changes: &[Change], secrets: &Secrets) -> Order {
         let mut new_channels = BTreeSet::new();
         let mut bridged = BTreeSet::new();
         for change in changes {
@@ -64,10 +62,7 @@ impl Order {
                 (Kind::Bridge | Kind::User | Kind::Member, ..) => &mut last,
                 _ => &mut together,
             };
-            list.push(Job {
-                change: index,
-                requests: requests::of(change, secrets, cluster.quotas.is_some()),
-            });
+            list.push(Job { change: index, requests: requests::of(change, secrets) });
         }
         let protections = first.iter_mut().filter_map(defer_protection).collect();
         let steps = split(changes, together);
@@ -75,13 +70,7 @@ impl Order {
         if !first.is_empty() || steps.len() > 1 {
             first.insert(0, raised_quotas(changes));
         }
-        Order {
-            first,
-            steps,
-            last: by_stage(changes, last),
-            protections,
-            has_steps: cluster.makes_forecasts,
-        }
+        Order { first, steps, last: by_stage(changes, last), protections }
     }
 }
 
@@ -181,9 +170,9 @@ fn raised_quotas(changes: &[Change]) -> Stage {
     raised.collect()
 }
 
-/// The jobs of a step for a cluster that takes one request at a time. Proxies and then admins first set their
+/// The jobs of a channel that is too large for one step. Proxies and then admins first set their
 /// own values, and unset them last. So each effective value is always either the old or the new one.
-pub fn one_by_one(changes: &[Change], step: Vec<Job>) -> Vec<Stage> {
+fn one_by_one(changes: &[Change], step: Vec<Job>) -> Vec<Stage> {
     let mut stages = BTreeMap::<(u8, u8), Stage>::new();
     let mut add = |place, change, requests: Vec<Request>| {
         if !requests.is_empty() {

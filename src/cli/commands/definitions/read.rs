@@ -12,29 +12,17 @@ use super::model::{self, Cluster, Definition, Definitions, Key, Kind, Member, Se
 use super::schedule::Schedule;
 use crate::client::AdminError;
 use crate::commands::bridge::comparison::own_legs;
-use crate::server::reports::{filters_of, if_supported};
 use crate::support::connect::Admin;
-use crate::types::{
-    BridgeSpec, CloudDefaults, ClusterId, Code, MemberCluster, Name, QosKey, Rights, Seq, User,
-    UserRole,
-};
-use crate::wire::admin::{CallerReport, ChannelReport, OverviewQuery, WebhookReport};
+use crate::types::{BridgeSpec, CloudDefaults, ClusterId, Code, MemberCluster, Name, QosKey, Seq};
+use crate::wire::admin::{ChannelReport, OverviewQuery, WebhookReport};
 
 /// Reads the caller, the list of channels, and all that belongs to no channel.
 pub async fn overview(admin: &Admin) -> Result<Cluster, AdminError> {
     let channels = admin.channels().await?.value.channels;
-    let quotas = if_supported(admin.quotas().await)?.map(|list| list.quotas);
-    let caller = match admin.whoami().await {
-        // A cluster from before users lets every client do everything.
-        Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {
-            let mut rights = Rights::default();
-            rights.role = Some(UserRole::Operator);
-            CallerReport::new(User::ROOT.into(), User::ROOT.into(), rights)
-        }
-        caller => caller?,
-    };
+    let quotas = admin.quotas().await?.value.quotas;
+    let caller = admin.whoami().await?;
     let mut definitions = Definitions::new();
-    for quota in quotas.iter().flatten() {
+    for quota in &quotas {
         definitions
             .insert(Key::global(Kind::Quota, &quota.name), Definition::Quota(quota.spec.clone()));
     }
@@ -48,7 +36,6 @@ pub async fn overview(admin: &Admin) -> Result<Cluster, AdminError> {
         channels: channels.into_iter().map(|entry| (entry.name.clone(), entry)).collect(),
         reports: BTreeMap::new(),
         quotas,
-        makes_forecasts: if_supported(admin.forecast(Vec::new()).await)?.is_some(),
     })
 }
 
@@ -63,16 +50,16 @@ async fn add_principals_and_bridges(
     admin: &Admin,
     all: &mut Definitions,
 ) -> Result<(), AdminError> {
-    for user in if_supported(admin.users().await)?.unwrap_or_default().users {
+    for user in admin.users().await?.value.users {
         all.insert(Key::global(Kind::User, &user.name), Definition::User(user.rights));
     }
-    let details = if_supported(admin.member_details().await)?.unwrap_or_default();
+    let details = admin.member_details().await?.value;
     for entry in admin.clusters().await?.value.clusters.into_iter().filter(|entry| entry.member) {
         let relay = details.members.get(&entry.name).is_some_and(|member| member.relay);
         let member = Member { publish: entry.publish, consume: entry.consume, relay };
         all.insert(Key::global(Kind::Member, &entry.name), Definition::Member(member));
     }
-    let filters = if_supported(admin.bridge_filters().await)?.unwrap_or_default();
+    let filters = admin.bridge_filters().await?.value;
     for bridge in admin.bridges().await?.value.bridges {
         let priorities = bridge.priorities.iter();
         let spec = BridgeSpec {
@@ -104,7 +91,7 @@ pub async fn channels(
         cluster.reports.insert(report.name.clone(), report);
     }
     // The list lacks the events.
-    let listed = if_supported(admin.schedules(None).await)?.unwrap_or_default().schedules;
+    let listed = admin.schedules(None).await?.value.schedules;
     let wanted = listed.iter().filter(|schedule| cluster.reports.contains_key(&schedule.channel));
     let reads = wanted
         .map(|schedule| admin.schedule(&schedule.channel, &schedule.name).boxed_local())
@@ -137,14 +124,11 @@ pub async fn gather<T>(
 
 async fn channel(admin: &Admin, name: &Name) -> Result<(ChannelReport, Definitions), AdminError> {
     let report = admin.channel(name).await?.value;
-    let filters = filters_of(admin, name).await?;
-    let labels =
-        if_supported(admin.labels(name).await)?.map(|list| list.labels).unwrap_or_default();
+    let filters = admin.filters(name).await?.value;
+    let labels = admin.labels(name).await?.value.labels;
     let mut webhooks: Vec<WebhookReport> = Vec::new();
     if !report.proxies.is_empty() {
-        webhooks.extend(
-            if_supported(admin.webhooks(name).await)?.into_iter().flat_map(|list| list.webhooks),
-        );
+        webhooks = admin.webhooks(name).await?.value.webhooks;
     }
 
     let mut all = Definitions::new();

@@ -10,11 +10,11 @@ use crate::wire::admin::{
     WebhookSpec,
 };
 
-/// The requests in their order. `has_quotas` tells a cluster of protocol 16 from an older one.
-pub fn of(change: &Change, secrets: &Secrets, has_quotas: bool) -> Vec<Request> {
+/// The requests in their order.
+pub fn of(change: &Change, secrets: &Secrets) -> Vec<Request> {
     let Change { key, old, new, .. } = change;
     let name = key.name.clone();
-    let Some(new) = new else { return vec![removal(key, has_quotas)] };
+    let Some(new) = new else { return vec![removal(key)] };
     let request = match (old, new) {
         (Some(Definition::Settings(old)), Definition::Settings(new)) => {
             let mut requests = update(key, old, new);
@@ -30,8 +30,8 @@ pub fn of(change: &Change, secrets: &Secrets, has_quotas: bool) -> Vec<Request> 
             Request::SetSchedule { channel: key.channel().clone(), name, spec: new.spec.clone() }
         }
         (_, Definition::Quota(spec)) => Request::SetQuota { name, spec: spec.clone() },
-        (Some(Definition::User(old)), Definition::User(new)) => {
-            Request::ChangeUser { name, change: delta::user(old, new) }
+        (Some(Definition::User(_)), Definition::User(new)) => {
+            Request::ChangeUser { name, change: delta::user(new) }
         }
         (_, Definition::User(rights)) => {
             Request::AddUser { name, rights: rights.clone(), token: secrets.digests[key] }
@@ -132,14 +132,13 @@ fn member(change: &Change, new: Member, secrets: &Secrets) -> Vec<Request> {
     requests
 }
 
-fn removal(key: &Key, has_quotas: bool) -> Request {
+fn removal(key: &Key) -> Request {
     let channel = key.channel().clone();
     let name = key.name.clone();
     match key.kind {
         Kind::Channel => Request::RemoveChannel { name },
         Kind::Admin(side) => Request::RemoveAdmin { channel, side, name },
-        Kind::Proxy if has_quotas => Request::DeleteProxy { channel, proxy: name },
-        Kind::Proxy => Request::RemoveProxy { channel, proxy: name },
+        Kind::Proxy => Request::DeleteProxy { channel, proxy: name },
         Kind::Schedule => Request::RemoveSchedule { channel, name },
         Kind::Quota => Request::RemoveQuota { name },
         Kind::User => Request::RemoveUser { name },

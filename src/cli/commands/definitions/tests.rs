@@ -21,7 +21,6 @@ fn cluster(text: &str) -> Cluster {
     let mut cluster = Cluster {
         caller: "me".into(),
         definitions: parse::file(text).unwrap().definitions,
-        quotas: Some(Vec::new()),
         ..Cluster::default()
     };
     match cluster.definitions.get(&Key::global(Kind::User, &Name::new("me").unwrap())) {
@@ -86,19 +85,6 @@ fn endless_input_and_other_encodings_are_refused() {
     let mut latin: &[u8] = b"[channels.a]\nlabels.owner = 'Zo\xeb'";
     let refused = Source::of(Path::new("file"), &mut latin).err().unwrap();
     assert!(refused.message.contains("line 2"), "{refused:?}");
-}
-
-#[test]
-fn an_older_cluster_refuses_only_what_it_lacks() {
-    let old = Cluster { quotas: None, ..cluster("") };
-    dry_run(&old, "users.u.consume = 'a'\nchannels.a.qos.rate_limit = 5", true).unwrap();
-    for text in
-        ["quotas.q.channels = 'a'", "users.u.consume = 'a/b'", "channels.a.qos.rate_limit = '5/m'"]
-    {
-        assert!(dry_run(&old, text, false).unwrap_err().message.contains("too old"), "{text}");
-    }
-    let fault = dry_run(&old, "channels.a.qos.rate_limit = '5/m'", false).unwrap_err();
-    assert!(fault.message.ends_with("a rate_limit that is not per second"), "{fault:?}");
 }
 
 /// Any properties of a level, with values in their domains.

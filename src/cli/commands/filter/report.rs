@@ -1,16 +1,9 @@
 //! Filters and their errors in the output of any command.
 
-use crate::server::reports::{FilterFields, if_supported};
-use crate::support::connect::Admin;
-use crate::support::exit::Failure;
+use crate::server::reports::FilterFields;
 use crate::support::output::{self, escape};
 use crate::types::{FilterError, FilterErrors, Name, OnFilterError};
-use crate::wire::admin::{BridgeFilters, ChannelFilters, ProxyReport};
-
-/// The filters of all bridges.
-pub async fn lookup_bridges(admin: &Admin) -> Result<BridgeFilters, Failure> {
-    Ok(if_supported(admin.bridge_filters().await)?.unwrap_or_default())
-}
+use crate::wire::admin::{ChannelFilters, ProxyReport};
 
 /// The filter of each of these proxies, without that of its admin.
 pub fn own_filters<'a>(filters: &'a ChannelFilters, of: &[ProxyReport]) -> Vec<Option<&'a str>> {

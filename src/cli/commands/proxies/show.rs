@@ -7,7 +7,7 @@ use crate::args::{Common, ProxyName};
 use crate::commands::filter::report::{error_line, filter_lines, proxy_fields};
 use crate::commands::qos::values;
 use crate::commands::webhook::report as webhooks;
-use crate::server::reports::{FilterFields, backlogs_of, filters_of};
+use crate::server::reports::FilterFields;
 use crate::support::exit::Failure;
 use crate::support::{connect, output};
 use crate::types::{Code, Name, PropertyValues, Rejection, Subscription};
@@ -47,11 +47,11 @@ pub async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
     let admin = channel.admins.iter().find(|admin| admin.name == proxy.admin);
     let admin_types = admin.map(|admin| admin.types.clone()).unwrap_or_default();
     let (name, best_effort) = (of.channel.clone(), channel.best_effort);
-    let filters = proxy_fields(&filters_of(&admin_client, &of.channel).await?, &of.name);
+    let filters = proxy_fields(&admin_client.filters(&of.channel).await?.value, &of.name);
     let of_channel = webhooks::lookup(&admin_client, &of.channel).await?;
     let webhook = webhooks::find(&of_channel, &of.name).cloned();
-    let backlog =
-        backlogs_of(&admin_client, &of.channel, Some(&of.name)).await?.backlogs.remove(&of.name);
+    let mut list = admin_client.backlogs(&of.channel, Some(of.name.clone())).await?.value;
+    let backlog = list.backlogs.remove(&of.name);
     let shown = ProxyDetail {
         channel: name,
         best_effort,

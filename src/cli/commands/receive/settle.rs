@@ -9,7 +9,6 @@ use crate::client::{self, Client, Settlements, Verdict};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
 use crate::types::{Code, Rejection, advice, limits};
-use crate::wire::LEASES_SINCE;
 
 /// The failure when settlements were sent and no confirmation came.
 pub fn unconfirmed() -> Failure {
@@ -130,9 +129,8 @@ async fn settle(
     let outcome = tokio::time::timeout(connect::timeout(common)?, settling).await;
     let totals = outcome.map_err(|_| unconfirmed())??;
     // A late nack or touch is refused, so success means that it took effect. That does not hold for
-    // older clusters or for tokens without a lease.
-    let is_checked = token.lease.is_some()
-        && client.server().is_none_or(|server| server.version >= LEASES_SINCE);
+    // tokens without a lease.
+    let is_checked = token.lease.is_some();
     let changed = if settles { Some(totals.settled > 0) } else { is_checked.then_some(true) };
     let line = json!({"token": flags.token, "confirmed": totals.confirmed,
         "settled": totals.settled, "already": totals.already, "changed": changed});

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::server::reports::if_supported;
 use crate::support::connect::Admin;
 use crate::support::exit::Failure;
 use crate::support::output::{self, count, escape};
@@ -11,8 +10,7 @@ use crate::wire::admin::{ProxyCreated, WebhookAnswer, WebhookReport};
 
 /// The webhooks of a channel.
 pub async fn lookup(admin: &Admin, channel: &Name) -> Result<Vec<WebhookReport>, Failure> {
-    let list = if_supported(admin.webhooks(channel).await)?;
-    Ok(list.map(|list| list.webhooks).unwrap_or_default())
+    Ok(admin.webhooks(channel).await?.value.webhooks)
 }
 
 /// The webhook of one proxy.

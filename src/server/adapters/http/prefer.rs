@@ -1,5 +1,5 @@
-//! The header `Prefer` (RFC 7240). An earlier release refuses an unknown field of a request but ignores
-//! this header, so a client can send it to any node during an upgrade.
+//! The header `Prefer` (RFC 7240). A node refuses an unknown field of a request but ignores an
+//! unknown preference, so a client can send one to any node during an upgrade.
 
 use axum::http::HeaderMap;
 

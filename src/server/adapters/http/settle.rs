@@ -22,7 +22,6 @@ use crate::client::{Client, DeliveryToken, Verdict};
 use crate::core::access::Need;
 use crate::types::limits::{NACK_DELAY_MS_MAX, STACK_TRACE_BYTES_MAX};
 use crate::types::{Code, Name, ProxyId, Rejection, Seq};
-use crate::wire::Nack;
 
 /// Tokens per request. A request with more is refused with 400.
 pub const TOKENS_MAX: usize = 10_000;
@@ -60,7 +59,7 @@ pub(super) struct SettleRequest {
     #[schema(maximum = 604800000)]
     delay_ms: Option<u64>,
     /// Gives `nack` the proxy's delays, or without any, one that doubles from a second to a minute.
-    /// `delay_ms` then applies to it only under a leader before protocol version 16.
+    /// `delay_ms` then does not apply to it.
     back_off: Option<bool>,
     /// The new length of the leases in `touch`, in milliseconds. It may shorten them, and 0 ends them as
     /// failed attempts. Default: the proxy's `ack_wait`, or the rest of a longer lease.
@@ -180,10 +179,8 @@ impl<'a> Settlement<'a> {
     ) -> Result<Settlement<'a>, ApiError> {
         let stack_trace = request.stack_trace.take().filter(|text| !text.is_empty());
         let lease = request.lease()?;
-        let mut warnings = request.unused_options();
-        let wants_back_off = request.back_off == Some(true);
-        let needs_version_16 =
-            !request.snooze.is_empty() || request.delay_ms > Some(Nack::OLDER_DELAY_MS_MAX);
+        let warnings = request.unused_options();
+        let backs_off = request.back_off == Some(true);
         let worker = caller.worker(request.consumer.as_ref());
         let reason = request.reason.clone().unwrap_or_default();
         let mut lists = Vec::from(request.into_lists()?);
@@ -193,16 +190,10 @@ impl<'a> Settlement<'a> {
             known = proxies::current(caller, channel, proxy).await?;
         }
         let client = caller.account().client().await?;
-        let is_older = client.server().is_some_and(|server| server.version < Nack::SNOOZE_SINCE);
-        if is_older && needs_version_16 {
-            let message = "a snooze counts as a failed attempt, and a delay is cut to an hour";
-            warnings.add(Warning::new(message, "upgrade every node to protocol version 16"));
-        }
         let deadline = Instant::now() + limits::WAIT_MAX;
         let seeks = timeout_at(deadline, seeks(&client, &lists, known.id)).await;
         let seeks = seeks.map_err(|_| unconfirmed())?;
         lists.iter_mut().for_each(|list| list.keep_to(known.id, proxy, &seeks));
-        let backs_off = wants_back_off && !is_older;
         let unsent = Verdicts { lists, lease, worker, reason, backs_off };
         let ack_wait = known.ack_wait;
         Ok(Settlement {

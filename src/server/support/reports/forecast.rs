@@ -10,26 +10,18 @@ use crate::wire::admin::{AdminServiceRequest as Request, EventQuery, ProxySpec};
 /// How long a new consumer waits for the warnings about its start.
 const START_CHECK_MAX: Duration = Duration::from_secs(2);
 
-/// The forecast of requests that would be made in this order.
-pub async fn forecast(
-    admin: &AdminClient<Network>,
-    requests: Vec<Request>,
-) -> Result<Forecast, AdminError> {
-    Ok(admin.forecast(requests).await?.value)
-}
-
 /// The forecast of one request. A lack of rights becomes its refusal, which the request itself then reports.
 pub async fn forecast_one(
     admin: &AdminClient<Network>,
     request: Request,
 ) -> Result<Forecast, AdminError> {
-    match forecast(admin, vec![request]).await {
+    match admin.forecast(vec![request]).await {
         Err(AdminError::Refused(why)) if !why.code.retryable() => {
             let mut refused = Forecast::default();
             refused.refusal = Some((0, why));
             Ok(refused)
         }
-        answer => answer,
+        answer => Ok(answer?.value),
     }
 }
 

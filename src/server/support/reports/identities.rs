@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::if_supported;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{EventIdentity, Seq, limits};
@@ -32,7 +31,7 @@ pub struct IdentifiedLetter {
     pub identity: EventIdentity,
 }
 
-/// Reads the identities of these dead letters. An older cluster reports none.
+/// Reads the identities of these dead letters.
 pub async fn identify_letters(
     admin: &AdminClient<Network>,
     found: Answer<DeadLettersFound>,
@@ -43,8 +42,7 @@ pub async fn identify_letters(
     for part in letters.chunks(limits::JOBS_PER_REQUEST_MAX as usize) {
         let mut seqs: Vec<Seq> = part.iter().map(|letter| letter.seq).collect();
         while !seqs.is_empty() {
-            let answer = admin.identities(&ledger.dead_channel, seqs.clone()).await;
-            let page = if_supported(answer)?.unwrap_or_default();
+            let page = admin.identities(&ledger.dead_channel, seqs.clone()).await?.value;
             seqs.retain(|seq| page.next.is_some_and(|next| *seq >= next));
             identities.extend(page.events);
         }

@@ -9,7 +9,7 @@ use crate::wire::admin::{Answer, DeadLetterFilter, DeadLettersFound, EventQuery,
 /// The most events with one id that are looked for.
 const SAME_ID_MAX: u64 = 20;
 
-/// One page of the dead letters that match. Without conditions, older clusters answer too.
+/// One page of the dead letters that match. Without conditions, the ledger gives their number.
 pub async fn find_letters(
     admin: &AdminClient<Network>,
     channel: &Name,

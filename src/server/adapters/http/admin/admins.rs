@@ -13,7 +13,7 @@ use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::filter::with_existing_text;
 use crate::support::actions;
-use crate::support::reports::{filters_of, other_qos, other_subscription};
+use crate::support::reports::{other_qos, other_subscription};
 use crate::types::{Code, Name, Qos, Rejection, Side, TypePattern};
 use crate::wire::admin::{AdminChanged, AdminReport, Answer, ChannelFilters};
 
@@ -53,7 +53,7 @@ struct AdminViews {
 async fn list_admins(caller: Caller, Path(channel): Path<Name>) -> Reply {
     let admin = caller.admin();
     let (head, list) = split(admin.admins(&channel).await?);
-    let filters = filters_of(&admin, &channel).await?;
+    let filters = admin.filters(&channel).await?.value;
     let admins = list.admins.into_iter().map(|report| AdminView::new(report, &filters)).collect();
     ok(&with(&head, AdminViews { channel, admins }))
 }
@@ -78,7 +78,7 @@ async fn find(
         Rejection::new(Code::UnknownAdmin, message)
             .hint(format!("/v1/channels/{channel}/admins lists them"))
     })?;
-    let view = AdminView::new(found, &filters_of(admin, channel).await?);
+    let view = AdminView::new(found, &admin.filters(channel).await?.value);
     Ok((with(&head, view), report.qos))
 }
 

@@ -16,7 +16,7 @@ use crate::adapters::http::warning::{Warned, Warning, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::support::actions;
-use crate::support::reports::{DroppedEvents, bridge_warnings, details_of_bridges, if_supported};
+use crate::support::reports::{DroppedEvents, bridge_warnings};
 use crate::types::{
     BridgeSpec, BridgeUpdate, Code, Direction, Leg, LegUpdate, Level, Name, Rejection, TypePattern,
     parse,
@@ -55,8 +55,8 @@ struct BridgeViews {
 
 async fn views(admin: &Admin) -> Result<Answer<BridgeViews>, AdminError> {
     let (head, list) = split(admin.bridges().await?);
-    let filters = if_supported(admin.bridge_filters().await)?.unwrap_or_default();
-    let details = details_of_bridges(admin).await?.bridges;
+    let filters = admin.bridge_filters().await?.value;
+    let details = admin.bridge_details().await?.value.bridges;
     let view = |bridge: BridgeReport| {
         let details = details.get(&bridge.name).cloned().unwrap_or_default();
         let legs = bridge.legs.iter().filter_map(|leg| filters.of(&bridge.name, leg));

@@ -18,7 +18,7 @@ use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::access::Need;
 use crate::support::actions;
-use crate::support::reports::{explain_by_id, if_supported, other_qos};
+use crate::support::reports::{explain_by_id, other_qos};
 use crate::types::{Code, Level, Name, Qos, Rejection, Right};
 use crate::wire::admin::{
     Answer, ChannelLabels, ChannelListing, ChannelReport, DedupReport, ExplainReport, OfferedTypes,
@@ -48,12 +48,8 @@ async fn list_channels(caller: Caller) -> Reply {
 struct ChannelDetail {
     #[serde(flatten)]
     report: ChannelReport,
-    /// Absent while the leader is older than protocol version 14.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    labels: Option<BTreeMap<String, String>>,
-    /// Absent while the leader is older than protocol version 17.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    records: Option<RecordsReport>,
+    labels: BTreeMap<String, String>,
+    records: RecordsReport,
 }
 
 /// Report a channel with its ledger, admins, proxies and labels
@@ -62,8 +58,8 @@ struct ChannelDetail {
 async fn get_channel(caller: Caller, Path(channel): Path<Name>) -> Reply {
     let admin = caller.admin();
     let (head, report) = split(admin.channel(&channel).await?);
-    let labels = if_supported(admin.labels(&channel).await)?.map(|list| list.labels);
-    let records = if_supported(admin.records(&channel).await)?;
+    let labels = admin.labels(&channel).await?.value.labels;
+    let records = admin.records(&channel).await?.value;
     listing(&caller, with(&head, ChannelDetail { report, labels, records })).await
 }
 

@@ -14,7 +14,7 @@ use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::core::filter::Origin;
-use crate::support::reports::{IdentifiedLetters, find_letters, identify_letters, if_supported};
+use crate::support::reports::{IdentifiedLetters, find_letters, identify_letters};
 use crate::types::limits::{
     DEAD_LETTER_SUFFIX, DEAD_LETTERS_PER_COMMAND_MAX as PAGE_MAX, FRAME_BYTES_MAX,
 };
@@ -98,8 +98,7 @@ async fn get_dead_letter(caller: Caller, Path((channel, seq)): Path<(Name, Seq)>
     no_events.from = Start::New;
     // A right on a proxy does not allow this request, which returns no event.
     let root = caller.account().admin_as_root();
-    let page = if_supported(root.events(&dead.name, &no_events).await)?;
-    let predecessors = page.map(|page| page.predecessors).unwrap_or_default();
+    let predecessors = root.events(&dead.name, &no_events).await?.value.predecessors;
     let origin =
         Origin::restored(caller.api().options().cluster, &dead.name, dead.id, &predecessors);
     let length = detail.event_base64.len();

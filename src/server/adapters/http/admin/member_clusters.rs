@@ -12,7 +12,6 @@ use super::{Admin, Reply, made, ok, split, uncached, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
-use crate::support::reports::if_supported;
 use crate::types::{ChannelSet, MemberCluster, Name, TokenDigest};
 use crate::wire::admin::{Answer, ClusterEntry, ClusterList, MemberDetails};
 
@@ -40,7 +39,7 @@ struct ClusterViews {
 }
 
 async fn with_details(admin: &Admin, answer: Answer<ClusterList>) -> Reply {
-    let mut members = if_supported(admin.member_details().await)?.unwrap_or_default().members;
+    let mut members = admin.member_details().await?.value.members;
     let (head, list) = split(answer);
     let view = |cluster: ClusterEntry| ClusterView {
         details: members.remove(&cluster.name).unwrap_or_default(),
@@ -93,10 +92,6 @@ struct ClusterWithToken {
 async fn add_cluster(caller: Caller, Json(body): Json<ClusterRequest>) -> Reply {
     let (token, digest) = new_token()?;
     let (admin, relay) = (caller.admin(), body.relay == Some(true));
-    if relay {
-        // An older cluster refuses this, before anything has changed.
-        admin.member_details().await?;
-    }
     let (publish, consume) = (body.publish.unwrap_or_default(), body.consume.unwrap_or_default());
     let member = MemberCluster { name: body.name, token: digest, cluster: None, publish, consume };
     let answer = admin.add_cluster(&member).await.map_err(|error| match error {

@@ -18,8 +18,7 @@ use crate::client::AdminError;
 use crate::core::filter::with_existing_text;
 use crate::support::actions;
 use crate::support::reports::{
-    FilterFields, backlogs_of, filters_of, filters_of_proxy, if_supported, other_qos,
-    other_subscription, start_warnings, state_text,
+    FilterFields, other_qos, other_subscription, start_warnings, state_text,
 };
 use crate::types::{
     Code, Level, Name, PropertyValues, ProxyActivity, Qos, Rejection, Side, Subscription,
@@ -49,10 +48,10 @@ struct ProxyView {
     #[serde(flatten)]
     filters: FilterFields,
     webhook: Option<WebhookReport>,
-    /// Absent while the leader is older than protocol version 14.
+    /// Absent if the proxy was removed meanwhile.
     #[serde(skip_serializing_if = "Option::is_none")]
     backlog: Option<ProxyBacklog>,
-    /// Absent while the leader is older than release 0.3.0.
+    /// Absent if the proxy was removed meanwhile.
     #[serde(skip_serializing_if = "Option::is_none")]
     activity: Option<ProxyActivity>,
 }
@@ -68,10 +67,9 @@ struct ProxyViews {
 
 async fn views(admin: &Admin, channel: Name) -> Result<Answer<ProxyViews>, AdminError> {
     let (head, mut report) = split(admin.channel(&channel).await?);
-    let filters = filters_of(admin, &channel).await?;
-    let backlogs = backlogs_of(admin, &channel, None).await?;
-    let webhooks = if_supported(admin.webhooks(&channel).await)?;
-    let webhooks = webhooks.map(|list| list.webhooks).unwrap_or_default();
+    let filters = admin.filters(&channel).await?.value;
+    let backlogs = admin.backlogs(&channel, None).await?.value;
+    let webhooks = admin.webhooks(&channel).await?.value.webhooks;
     let webhooks: BTreeMap<_, _> = webhooks.iter().map(|found| (&found.proxy, found)).collect();
     let filters: BTreeMap<_, _> =
         filters.proxies.iter().map(|found| (&found.name, found)).collect();
@@ -195,7 +193,8 @@ async fn create_proxy(
     };
     let (head, proxy) = split(answer);
     // The proxy exists now, so a failed lookup must not fail the request.
-    let filters = filters_of_proxy(&admin, &channel, &proxy.proxy.name).await.ok();
+    let filters =
+        admin.proxy_filters(&channel, &proxy.proxy.name).await.ok().map(|answer| answer.value);
     let filters = filters.and_then(|all| all.proxy(&proxy.proxy.name).map(FilterFields::of));
     let filters = filters.unwrap_or(FilterFields { filter, ..FilterFields::default() });
     let target = crate::wire::admin::Target::Proxy { channel, proxy: proxy.proxy.name.clone() };
@@ -217,7 +216,7 @@ async fn create_or_compare(
         && let Some(report) = visible_channel(admin, channel).await?
         && let Some(proxy) = report.value.proxies.iter().find(|proxy| proxy.name == spec.name)
     {
-        let filters = filters_of_proxy(admin, channel, &spec.name).await?;
+        let filters = admin.proxy_filters(channel, &spec.name).await?.value;
         let filter = filters.proxy(&spec.name).and_then(|proxy| proxy.filter.as_deref());
         if let Some(difference) = difference(spec, qos, &report.value, proxy, filter) {
             let message = format!("proxy '{}' exists with other settings: {difference}", spec.name);

@@ -12,7 +12,6 @@ use crate::adapters::http::error::no_leader;
 use crate::adapters::http::warning::Warning;
 use crate::adapters::http::{ApiError, Caller, limits};
 use crate::core::filter::Origin;
-use crate::support::reports::filters_of;
 use crate::types::{Code, Name, ProxyId, Rejection};
 use crate::wire::admin::{ProxyFilter, ProxyReport};
 
@@ -90,8 +89,8 @@ async fn look_up(
     }
     let asked = Instant::now();
     let admin = caller.admin();
-    let (report, filters) = tokio::join!(admin.channel(channel), filters_of(&admin, channel));
-    let filters = filters.map(|filters| filters.proxies).unwrap_or_default();
+    let (report, filters) = tokio::join!(admin.channel(channel), admin.filters(channel));
+    let filters = filters.map(|filters| filters.value.proxies).unwrap_or_default();
     let mut failing: BTreeMap<_, _> =
         filters.iter().filter_map(|proxy| Some((&proxy.name, failure(proxy)?.into()))).collect();
     let mut channels = directory.channels.lock();

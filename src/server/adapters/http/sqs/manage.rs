@@ -136,6 +136,8 @@ async fn make(
         proxy.insert(QosKey::ORDER_BY_KEY.to_string(), true.to_string());
         channel.insert(QosKey::DEDUP_WINDOW.to_string(), DEDUPLICATION_MS.to_string());
         channel.insert(QosKey::DEDUP_IDS.to_string(), DEDUPLICATION_IDS.to_string());
+    } else {
+        proxy.insert(QosKey::FAIR_BY_KEY.to_string(), true.to_string());
     }
     let no_history = Qos::from_iter([(QosKey::HISTORY_EVENTS, Some(0))]);
     match admin.create_channel_with(name, &no_history).await {
@@ -146,16 +148,6 @@ async fn make(
     change(call, address, Changes { channel, labels, ..Changes::default() }).await?;
     let (start, types) = (Start::New, Subscription::default());
     let spec = ProxySpec { name: address.proxy.clone(), start, admin: None, qos: proxy, types };
-    if !is_fifo {
-        let mut fair = spec.clone();
-        fair.qos.insert(QosKey::FAIR_BY_KEY.to_string(), true.to_string());
-        match admin.create_proxy(name, &fair).await {
-            // A member cannot read the property yet, or the leader does not know it.
-            Err(AdminError::Refused(why))
-                if matches!(why.code, Code::VersionMismatch | Code::InvalidQos) => {}
-            created => return Ok(created.map(drop)?),
-        }
-    }
     admin.create_proxy(name, &spec).await?;
     Ok(())
 }

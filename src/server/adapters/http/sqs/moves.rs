@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::address::Address;
-use super::error::{Error, Kind, in_range, invalid, missing};
+use super::error::{Kind, in_range, invalid, missing};
 use super::queue::Queue;
 use super::{Answer, Call, Result};
 use crate::client::Delivery;
@@ -143,11 +143,6 @@ impl Call {
                 _ => admin.provenances(channel, seqs, false).await,
             }
         });
-        match found.await.map_err(Error::from) {
-            Ok(found) => Ok(found.events.into_iter().collect()),
-            // A cluster with an older node records none.
-            Err(error) if error.kind == Kind::Unsupported => Ok(BTreeMap::new()),
-            Err(error) => Err(error),
-        }
+        Ok(found.await?.events.into_iter().collect())
     }
 }

@@ -52,7 +52,7 @@ impl Worker {
         let mut record = self.record.lock();
         record.failed(answer, attempts);
         if counts && (1..=attempts).contains(&self.plan.max_deliveries) {
-            // Before protocol version 15, a last nack would not have the answer as its reason.
+            // The dead letter gets the answer as its reason.
             record.forget(message.seq);
             return Some(Verdict::Terminate { reason });
         }
