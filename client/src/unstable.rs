@@ -1,7 +1,5 @@
 //! What the server shares with this package. It may change in any release.
 
-#[cfg(feature = "admin")]
-pub use crate::client::admin::dial::dial_admin_with;
 pub use crate::client::greet::greet;
 pub use crate::client::members::{KnownMembers, LearnedServer};
 pub use crate::client::search::Search;

@@ -11,7 +11,6 @@ use aqueduct::types::{Event, Name};
 use aqueduct::unstable::cli::forwarder::Forwarder;
 use aqueduct::unstable::client::KnownMembers;
 use aqueduct::unstable::env::TokioRuntime;
-use aqueduct::wire::PROTOCOL_VERSION;
 use serde_json::Value;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::timeout;
@@ -98,8 +97,8 @@ async fn only_a_member_under_any_name_leads_to_the_others_and_it_stays_preferred
     let [first, second, _] = &cluster.local.servers()[..] else { panic!("not three nodes") };
     let (first, second) = (first.parse::<SocketAddr>().unwrap(), second.clone());
     let connect = async |given: String, members: &KnownMembers| {
-        let (net, env, options) = (Network::default(), TokioRuntime::new(), Options::new([given]));
-        Client::connect_knowing(net, env, options, PROTOCOL_VERSION, members.clone()).await.unwrap()
+        let options = Options { members: Some(members.clone()), ..Options::new([given]) };
+        Client::connect(options).await.unwrap()
     };
     let forwarder = Forwarder::start(vec![first.to_string()]).await.unwrap();
     let behind = KnownMembers::new(&[forwarder.addr().into()]);
@@ -138,8 +137,7 @@ async fn only_a_member_under_any_name_leads_to_the_others_and_it_stays_preferred
     let stale = stale.restore(client.cluster().unwrap(), &other.local.servers());
     let options =
         Options { connect_timeout: Duration::from_secs(3), ..Options::new(["127.0.0.1:1"]) };
-    let (net, env) = (Network::default(), TokioRuntime::new());
-    let refused = Client::connect_knowing(net, env, options, PROTOCOL_VERSION, stale).await.err();
+    let refused = Client::connect(Options { members: Some(stale), ..options }).await.err();
     assert!(
         refused.as_ref().is_some_and(|r| r.message.contains("belongs to cluster")),
         "{refused:?}"

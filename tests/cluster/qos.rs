@@ -311,10 +311,9 @@ async fn on_filter_error_is_refused_while_a_member_speaks_protocol_12() {
     cluster.one(&["qos", "set", "default", "ack_wait=5s"]).await;
 }
 
-/// The JSON of the answer to an admin request in the form of release 0.1.0, which names no protocol
-/// version.
-async fn ask_as_released(server: &str, message: &Value) -> String {
-    let hello = Hello { version_max: 12, ..Hello::new(Service::Admin, "released") };
+/// The JSON of the answer to an admin request that names no protocol version.
+async fn ask_without_version(server: &str, message: &Value) -> String {
+    let hello = Hello::new(Service::Admin, "raw");
     let stream = TcpNet.dial(server).await.expect("connect");
     let greeted = exchange(stream, hello.encode().into(), limits::HANDSHAKE_BYTES_MAX).await;
     let (_, reader, writer) = greeted.expect("a greeting");
@@ -329,7 +328,7 @@ async fn ask_as_released(server: &str, message: &Value) -> String {
 }
 
 #[tokio::test]
-async fn a_released_client_is_never_sent_a_property_that_it_does_not_know() {
+async fn a_request_without_a_version_gets_no_property_of_a_later_one() {
     let [here, peer] = crate::support::clusters([1; 2]).await;
     let (qos, to) = ("on_filter_error=deliver,ack_wait=5000", peer.servers());
     for words in [
@@ -355,7 +354,7 @@ async fn a_released_client_is_never_sent_a_property_that_it_does_not_know() {
         json!({"RemoveAdmin": {"channel": "c", "side": "consumer", "name": "a"}}),
         json!({"RemoveChannel": {"name": "c"}}),
     ] {
-        let answer = ask_as_released(&here.servers(), &request).await;
+        let answer = ask_without_version(&here.servers(), &request).await;
         assert!(answer.contains(r#""ack_wait":5000"#), "{request}: {answer}");
         assert!(!answer.contains("on_filter_error"), "{request}: {answer}");
     }

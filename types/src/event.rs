@@ -403,8 +403,7 @@ impl EventBytes {
         EventBytes(bytes.freeze())
     }
 
-    /// Removes the parts of the route that clusters before protocol version 11 cannot read: the
-    /// acceptance time and the position at the origin.
+    /// Removes the acceptance time and the position at the origin from the route.
     pub fn undated(self) -> EventBytes {
         match self.route() {
             Some(route) if route.accepted > Timestamp(0) => {

@@ -138,12 +138,6 @@ impl ChannelSet {
         }
     }
 
-    /// Removes the pattern `@system`.
-    #[doc(hidden)]
-    pub fn remove_system(&mut self) {
-        self.0.remove(&ChannelPattern(Name::system().into()));
-    }
-
     /// The patterns that name dead-letter channels.
     pub(super) fn dead_letter_patterns(&self) -> ChannelSet {
         let patterns =

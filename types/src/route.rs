@@ -31,7 +31,8 @@ pub struct Route {
     pub seq: Seq,
     /// That proxy has settled every sequence below this one, so any such event is a duplicate.
     pub floor: Seq,
-    /// When the sender accepted the event, by the sender's clock. 0 before protocol version 11.
+    /// When the sender accepted the event, by the sender's clock. 0 in a route that does not
+    /// say so, such as one that an early release has stored.
     pub accepted: Timestamp,
     /// The event's position in its origin cluster, if it has made several hops and the position is
     /// known. It identifies an event that arrives over two paths.
@@ -135,7 +136,7 @@ impl Route {
 }
 
 impl Route {
-    /// A route without the parts that protocol version 11 added. For tests.
+    /// A route without a time of acceptance or a first position. For tests.
     #[doc(hidden)]
     pub fn plain(path: &[u64], proxy: u64, seq: Seq) -> Route {
         let path = path.iter().copied().map(ClusterId).collect();

@@ -30,11 +30,11 @@ const LAST_COUNT_MAX: u64 = 1 << 60;
 impl Start {
     /// For a durable consumer: attach to its proxy, and never create it, not after a failover either.
     /// A missing proxy is refused with `unknown_proxy`. On the wire this is a sequence that no channel
-    /// reaches, so that older nodes refuse it too, with `bad_request`.
+    /// reaches.
     pub const EXISTING_ONLY: Start = Start::Seq(Seq::MAX);
 
     /// The newest `count` events, as far as they are retained. On the wire this is a sequence that no
-    /// channel reaches, so nodes before protocol version 17 refuse it with `bad_request`.
+    /// channel reaches.
     pub fn last(count: u64) -> Start {
         Start::Seq(LAST_BASE + count.min(LAST_COUNT_MAX))
     }

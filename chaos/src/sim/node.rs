@@ -155,7 +155,7 @@ async fn serve(node: SimNode, stream: SimStream, from: String) {
         () = node.env.sleep(HELLO_MAX) => return,
     };
     let Ok(Some(frame)) = said else { return };
-    let Ok((hello, _)) = Hello::decode_with_origin(frame.kind, frame.body, PROTOCOL_VERSION) else {
+    let Ok(hello) = Hello::decode_at_most(frame.kind, frame.body, PROTOCOL_VERSION) else {
         return;
     };
     let event_bytes_max = node.sessions.event_bytes_max;

@@ -17,7 +17,7 @@ use super::{
 use crate::runtime::{Runtime, TokioRuntime};
 use crate::transport::{Net, Network};
 use crate::types::{ClusterId, Code, Name, Rejection, Seq};
-use crate::wire::{Welcome, newest_version};
+use crate::wire::Welcome;
 
 /// A connection to a cluster that reconnects automatically.
 ///
@@ -94,45 +94,20 @@ impl Client {
         env: E,
         options: Options,
     ) -> Result<Client, Rejection> {
-        let client = Client::connect_at_most(net, env.clone(), options, newest_version()).await?;
-        env.spawn(log_outages(client.observe()));
-        Ok(client)
-    }
-
-    /// Like [`Client::connect_with`], but offers no protocol version above `version_max`. For the
-    /// clients that a node runs itself.
-    #[doc(hidden)]
-    pub async fn connect_at_most<N: Net, E: Runtime>(
-        net: N,
-        env: E,
-        options: Options,
-        version_max: u16,
-    ) -> Result<Client, Rejection> {
-        let members = KnownMembers::new(&options.servers);
-        Client::connect_knowing(net, env, options, version_max, members).await
-    }
-
-    /// Like [`Client::connect_at_most`], and shares what it learns with the holders of `members`.
-    #[doc(hidden)]
-    pub async fn connect_knowing<N: Net, E: Runtime>(
-        net: N,
-        env: E,
-        options: Options,
-        version_max: u16,
-        members: KnownMembers,
-    ) -> Result<Client, Rejection> {
         if options.servers.is_empty() {
             return Err(Rejection::new(Code::BadRequest, "there is no server to connect to")
                 .hint("name one with --servers or AQUEDUCT_SERVERS"));
         }
+        let members =
+            options.members.clone().unwrap_or_else(|| KnownMembers::new(&options.servers));
+        let logs_outages = options.logs_outages;
         let clock = env.clone();
         let conversation = Conversation::new(options.clone(), env.random(), env.monotonic());
         let shared = Arc::new(Shared::new(conversation, Box::new(move || clock.monotonic())));
-        let check_servers = switch::checker(net.clone(), env.clone(), options.clone(), version_max);
+        let check_servers = switch::checker(net.clone(), env.clone(), options.clone());
         #[cfg(feature = "admin")]
         let admin = super::queue::admin_for(net.clone(), &options).knowing(members.clone()).into();
-        let driver =
-            Driver { net, env: env.clone(), options, version_max, members, shared: shared.clone() };
+        let driver = Driver { net, env: env.clone(), options, members, shared: shared.clone() };
         env.spawn(driver.run());
         let guard = ClientGuard {
             shared,
@@ -142,6 +117,9 @@ impl Client {
         };
         let client = Client { client_guard: Arc::new(guard) };
         client.connected().await?;
+        if logs_outages {
+            env.spawn(log_outages(client.observe()));
+        }
         Ok(client)
     }
 
@@ -260,8 +238,7 @@ impl Client {
     /// # Errors
     /// The cluster's rejection, such as `unknown_proxy`, which is also the answer to a token from
     /// before a restore or recovery. `lease_ended` or `already_settled` if the verdict changed
-    /// nothing, as after a seek. A cluster before protocol version 10 does not report these two,
-    /// and applies the verdict to the event's current delivery.
+    /// nothing, as after a seek.
     pub async fn settle_token(
         &self,
         token: DeliveryToken,

@@ -44,8 +44,6 @@ pub struct Driver<N, E> {
     pub net: N,
     pub env: E,
     pub options: Options,
-    /// The newest protocol version to offer.
-    pub version_max: u16,
     pub members: KnownMembers,
     pub shared: Arc<Shared>,
 }
@@ -62,7 +60,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
     /// Runs until the conversation ends.
     pub async fn run(mut self) {
         let mut timer = Timer::new(self.env.clone());
-        let dialer = (self.net.clone(), self.env.clone(), self.options.clone(), self.version_max);
+        let dialer = (self.net.clone(), self.env.clone(), self.options.clone());
         let fallback = Fallback::new(dialer, self.members.clone());
         let mut search = Search { leaderless: None, tls: TlsFailures::default(), fallback };
         loop {
@@ -204,15 +202,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         dial: Dial,
     ) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), HandshakeError> {
         let options = Options { handshake_timeout: dial.within, ..self.options.clone() };
-        handshake::dial_at_most(
-            &self.net,
-            &self.env,
-            addr,
-            &options,
-            dial.leader_only,
-            self.version_max,
-        )
-        .await
+        handshake::dial(&self.net, &self.env, addr, &options, dial.leader_only).await
     }
 
     /// Awaits `work` while running the conversation's timers. Returns `None` if the conversation
@@ -309,7 +299,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
             writer.feed(FrameOut::from(message.encode())).map_err(|error| error.to_string())?;
             state.conversation.wrote(writer.pending_bytes() - before, now);
         }
-        // A lane or consumer may have failed because the server is too old for it.
+        // Sending is news too: a touch is done once it is sent.
         state.notify_handles(&self.shared);
         Ok(state.conversation.wake_at())
     }

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::Options;
-use super::handshake::{HandshakeError, dial_at_most};
+use super::handshake::{HandshakeError, dial};
 use super::members::{KnownMembers, LearnedServer};
 use crate::runtime::Runtime;
 use crate::transport::{Net, Reader, Writer};
@@ -24,7 +24,7 @@ type Round<S> = BoxFuture<'static, Result<Connected<S>, Option<String>>>;
 /// The search among the learned addresses. No refusal of theirs ends a client, because an address
 /// may have passed to another cluster.
 pub(super) struct Fallback<N: Net, E> {
-    dialer: (N, E, Options, u16),
+    dialer: (N, E, Options),
     members: KnownMembers,
     round: Option<Round<N::Stream>>,
     /// The rounds that have failed since the last connection.
@@ -34,8 +34,8 @@ pub(super) struct Fallback<N: Net, E> {
 }
 
 impl<N: Net, E: Runtime> Fallback<N, E> {
-    /// `dialer` is the client's network, runtime, options and newest protocol version.
-    pub fn new(dialer: (N, E, Options, u16), members: KnownMembers) -> Fallback<N, E> {
+    /// `dialer` is the client's network, runtime and options.
+    pub fn new(dialer: (N, E, Options), members: KnownMembers) -> Fallback<N, E> {
         Fallback { dialer, members, round: None, rounds: 0, refusal: None }
     }
 
@@ -73,8 +73,7 @@ impl<N: Net, E: Runtime> Fallback<N, E> {
 
     /// Tries each learned address once, after `pause`.
     pub fn round_after(&self, pause: Duration) -> Round<N::Stream> {
-        let (members, (net, env, mut options, version_max)) =
-            (self.members.clone(), self.dialer.clone());
+        let (members, (net, env, mut options)) = (self.members.clone(), self.dialer.clone());
         let limit = FIRST_TIMEOUT * (1 << self.rounds.min(8));
         options.handshake_timeout = options.handshake_timeout.min(limit);
         let round = async move {
@@ -82,7 +81,7 @@ impl<N: Net, E: Runtime> Fallback<N, E> {
             let (net, env, options) = (&net, &env, &options);
             let attempt = |LearnedServer { addr, cluster, leader_only }| async move {
                 let options = Options { cluster: Some(cluster), ..options.clone() };
-                match dial_at_most(net, env, &addr, &options, leader_only, version_max).await {
+                match dial(net, env, &addr, &options, leader_only).await {
                     Ok(connection) => Ok((addr, connection)),
                     Err(HandshakeError::Refused(refusal)) if !refusal.code.retryable() => {
                         Err(Some(format!("{addr} refuses the client: {}", refusal.message)))

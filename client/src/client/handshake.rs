@@ -6,7 +6,7 @@ use super::greet::greet;
 use crate::runtime::Runtime;
 use crate::transport::{Net, Reader, Writer, dial_each};
 use crate::types::limits;
-use crate::wire::{Hello, Service, Welcome, newest_version};
+use crate::wire::{Hello, Service, Welcome};
 
 /// Connects to `addr` and performs the handshake, within [`Options::handshake_timeout`]. With
 /// `leader_only`, a follower refuses the connection instead of relaying it.
@@ -17,21 +17,9 @@ pub async fn dial<N: Net, E: Runtime>(
     options: &Options,
     leader_only: bool,
 ) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), HandshakeError> {
-    dial_at_most(net, env, addr, options, leader_only, newest_version()).await
-}
-
-/// Like [`dial`], but offers no protocol version above `version_max`.
-pub(super) async fn dial_at_most<N: Net, E: Runtime>(
-    net: &N,
-    env: &E,
-    addr: &str,
-    options: &Options,
-    leader_only: bool,
-    version_max: u16,
-) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), HandshakeError> {
     let timeout = options.handshake_timeout;
     let hello = Hello {
-        version_max,
+        version_max: options.version_max,
         leader_only,
         token: options.token.clone(),
         cluster: options.cluster,

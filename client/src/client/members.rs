@@ -17,7 +17,7 @@ use crate::runtime::Runtime;
 use crate::transport::{Net, STAGGER, destination, first_success};
 use crate::types::parse::{self, Scheme};
 use crate::types::{ClusterId, limits};
-use crate::wire::{NOTICES_SINCE, Welcome};
+use crate::wire::Welcome;
 
 /// How long only the given addresses are tried. An election is usually over by then.
 const HEAD_START: Duration = Duration::from_millis(500);
@@ -92,9 +92,7 @@ impl KnownMembers {
     pub(super) fn connected(&self, addr: &str, welcome: &Welcome) -> bool {
         let mut state = self.0.lock();
         state.has_followed = state.learned.iter().any(|learned| learned == addr);
-        welcome.version >= NOTICES_SINCE
-            && welcome.incarnation != Welcome::THROUGH_AGENT
-            && !state.given.is_empty()
+        welcome.incarnation != Welcome::THROUGH_AGENT && !state.given.is_empty()
     }
 
     /// Takes the members' client addresses. `others` are further addresses of theirs that a client may

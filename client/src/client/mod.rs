@@ -119,5 +119,3 @@ pub use crate::wire::admin::{JobPhase, JobRef, JobStage, JobStatus};
 /// An event delivered to a consumer.
 pub use crate::wire::Delivery;
 pub use crate::wire::{ExpiredOnArrival, LeaseTerms};
-
-// Former names, kept for compatibility.

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use super::KnownMembers;
 use crate::types::{
     ClusterId, LaneId, Name, Qos, QosKey, Start, Subscription, TypePattern, debug_without_token,
     limits,
 };
+use crate::wire::PROTOCOL_VERSION;
 
 /// The addresses, credentials and timeouts of a [`Client`](super::Client).
 #[derive(Clone)]
@@ -41,6 +43,15 @@ pub struct Options {
     /// The client drops the connection to a server that responds to pings but answers no request
     /// for this long. Default: 4 s.
     pub answer_timeout: Duration,
+    /// Whether the start and the end of each outage are logged. Default: true.
+    #[doc(hidden)]
+    pub logs_outages: bool,
+    /// The newest protocol version to offer.
+    #[doc(hidden)]
+    pub version_max: u16,
+    /// Where to keep the addresses that the client learns, if others share them.
+    #[doc(hidden)]
+    pub members: Option<KnownMembers>,
 }
 
 debug_without_token!(Options {
@@ -53,7 +64,10 @@ debug_without_token!(Options {
     connect_timeout,
     ping_after,
     silence_timeout,
-    answer_timeout
+    answer_timeout,
+    logs_outages,
+    version_max,
+    members
 });
 
 impl Options {
@@ -71,6 +85,9 @@ impl Options {
             ping_after: Duration::from_millis(400),
             silence_timeout: Duration::from_millis(1200),
             answer_timeout: Duration::from_secs(4),
+            logs_outages: true,
+            version_max: PROTOCOL_VERSION,
+            members: None,
         }
     }
 
@@ -84,6 +101,13 @@ impl Options {
     pub fn name(mut self, name: impl Into<String>) -> Options {
         self.name = name.into();
         self
+    }
+
+    /// For a client that a node runs itself. It follows the node's `protocol_version_max`, and leaves
+    /// the logging of outages to the node.
+    #[doc(hidden)]
+    pub fn of_node(self, version_max: u16) -> Options {
+        Options { version_max, logs_outages: false, ..self }
     }
 }
 
@@ -274,7 +298,7 @@ impl SubscribeOptions {
     /// as `region = 'eu' AND data.total > 100`.
     ///
     /// The cluster checks it when the consumer attaches. Attaching fails with `bad_request` if the
-    /// expression is invalid, and with `version_mismatch` before protocol version 13.
+    /// expression is invalid.
     pub fn filter(mut self, expression: impl AsRef<str>) -> SubscribeOptions {
         self.types = self.types.with_filter(Some(expression.as_ref()));
         self

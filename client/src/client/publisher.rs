@@ -384,8 +384,7 @@ impl Publisher {
 
     /// The events of this publisher that were accepted although their stop time had passed in the
     /// cluster's time, if there were any: how many, and that time at the latest one. Consumers that
-    /// heed stop times never get them. An event is included by the time it is acknowledged. A cluster
-    /// before protocol version 14 reports none.
+    /// heed stop times never get them. An event is included by the time it is acknowledged.
     pub fn expired_on_arrival(&self) -> Option<ExpiredOnArrival> {
         self.client_guard.shared.lock().conversation.lane(self.key)?.expired
     }
@@ -411,8 +410,7 @@ impl Publisher {
     /// Waits like [`Publisher::flush`], and then ends the lane, also for the clones of this publisher.
     ///
     /// The cluster forgets a lane without a name or settings at once, so a short-lived program that
-    /// calls this leaves nothing behind. If the connection is down, or the cluster speaks less than
-    /// protocol version 16, the lane expires as usual.
+    /// calls this leaves nothing behind. If the connection is down, the lane expires as usual.
     pub async fn close(self) {
         self.flush().await;
         let shared = &self.client_guard.shared;

@@ -59,8 +59,7 @@ impl Puller {
 
     /// Detaches, and releases `unprocessed` and any events that arrived but were not fetched. They
     /// go to other consumers at once, and no failed attempt is counted. Other deliveries stay
-    /// leased and can be settled by token. A cluster before protocol version 13 lets all the leases
-    /// expire instead.
+    /// leased and can be settled by token.
     ///
     /// # Errors
     /// As [`Settler::flush`], and `no_leader` if verdicts are still unconfirmed at
@@ -112,7 +111,7 @@ impl Puller {
     }
 
     /// Sets these fields for the fetches that follow: see [`PullNamed`](crate::wire::PullNamed).
-    /// An older cluster gets none. Settle the events of a fetch with an id by token.
+    /// Settle the events of a fetch with an id by token.
     #[doc(hidden)]
     pub fn name_pulls(&mut self, id: Option<u64>, worker: Option<String>, rule: LeaseRule) {
         let attachment = &self.settler.attachment;
@@ -147,8 +146,7 @@ impl Puller {
     /// ```
     ///
     /// # Errors
-    /// As [`Puller::fetch`], and `bad_request` for a lease that is too long. A cluster before protocol
-    /// version 14 ends the consumer with `version_mismatch`, unless the terms are the default.
+    /// As [`Puller::fetch`], and `bad_request` for a lease that is too long.
     pub async fn fetch_with(
         &mut self,
         max: u32,

@@ -86,8 +86,7 @@ impl Client {
         self.settle_singly(tokens, &Verdict::Touch, details).await
     }
 
-    /// For adapters: sets the length of a worker's lease under `rule`, which a leader before protocol
-    /// version 15 does not apply.
+    /// For adapters: sets the length of a worker's lease under `rule`.
     #[doc(hidden)]
     pub async fn touch_under(
         &self,
@@ -112,8 +111,8 @@ impl Client {
     /// before. Waits for the commit, and returns a result for each token, in order. A length of 0 ends
     /// a lease at once, as a failed attempt.
     ///
-    /// The errors are those of [`Client::settle_token`], `bad_request` for more than
-    /// [`limits::LEASE_MS_MAX`], and `version_mismatch` before protocol version 14.
+    /// The errors are those of [`Client::settle_token`], and `bad_request` for more than
+    /// [`limits::LEASE_MS_MAX`].
     pub async fn touch_tokens(
         &self,
         tokens: &[DeliveryToken],
@@ -136,15 +135,8 @@ impl Client {
     /// Gives deliveries back unprocessed: they go out again at once, and no failed attempt is counted.
     /// Waits for the commit, and returns a result for each token, in order.
     ///
-    /// The errors are those of [`Client::settle_token`], and `version_mismatch` before protocol
-    /// version 15.
+    /// The errors are those of [`Client::settle_token`].
     pub async fn release_tokens(&self, tokens: &[DeliveryToken]) -> Vec<Result<(), Rejection>> {
-        if self.server().is_some_and(|server| server.version < Nack::RELEASE_BY_TOKEN_SINCE) {
-            let refusal =
-                Rejection::new(Code::VersionMismatch, "a release needs protocol version 15")
-                    .hint("upgrade every node, or nack the delivery");
-            return vec![Err(refusal); tokens.len()];
-        }
         self.special_nacks(tokens, Nack::RELEASE, "").await
     }
 
@@ -157,8 +149,7 @@ impl Client {
         self.special_nacks(tokens, Nack::snooze(delay), "").await
     }
 
-    /// For adapters: the verdict of [`Settler::back_off`](super::Settler::back_off), by token. Before protocol
-    /// version 16, the proxy's delays do not apply.
+    /// For adapters: the verdict of [`Settler::back_off`](super::Settler::back_off), by token.
     #[doc(hidden)]
     pub async fn back_off_tokens(
         &self,

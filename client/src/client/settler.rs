@@ -161,7 +161,7 @@ impl Settler {
     }
 
     /// Like [`Settler::nack`] for one event, with the reason for `aqueduct jobs` and the dead letter. It
-    /// is cut at 512 bytes, and a cluster before protocol version 15 does not get it.
+    /// is cut at 512 bytes.
     ///
     /// # Errors
     /// As [`Settler::settle`].
@@ -181,14 +181,13 @@ impl Settler {
     /// As [`Settler::settle`].
     pub async fn back_off(&self, delivery: &Delivery, reason: &str) -> Result<(), Rejection> {
         let fail = |conversation: &mut Conversation, key| {
-            conversation.back_off(key, delivery.seq, delivery.delivery);
+            conversation.back_off(key, delivery.seq);
             conversation.add_reason(key, delivery.seq, reason);
         };
         self.queue(fail).await
     }
 
-    /// Has the event come again after `delay`, of at most seven days, and counts no failed attempt. A
-    /// leader before protocol version 16 counts one, and waits at most an hour.
+    /// Has the event come again after `delay`, of at most seven days, and counts no failed attempt.
     ///
     /// # Errors
     /// As [`Settler::settle`].

@@ -3,7 +3,7 @@
 use futures::future::{BoxFuture, join_all};
 
 use super::Options;
-use super::handshake::{HandshakeError, dial_at_most};
+use super::handshake::{HandshakeError, dial};
 use crate::runtime::Runtime;
 use crate::transport::{Net, destination};
 use crate::types::{ClusterId, Code, Rejection};
@@ -16,25 +16,15 @@ pub(super) type Check = Box<
 >;
 
 /// The check for a client with this network, runtime and options.
-pub(super) fn checker<N: Net, E: Runtime>(
-    net: N,
-    env: E,
-    options: Options,
-    version_max: u16,
-) -> Check {
+pub(super) fn checker<N: Net, E: Runtime>(net: N, env: E, options: Options) -> Check {
     Box::new(move |servers, cluster| {
         let (net, env) = (net.clone(), env.clone());
         let options = Options { servers, cluster, ..options.clone() };
-        Box::pin(async move { check(&net, &env, &options, version_max).await })
+        Box::pin(async move { check(&net, &env, &options).await })
     })
 }
 
-async fn check<N: Net, E: Runtime>(
-    net: &N,
-    env: &E,
-    options: &Options,
-    version_max: u16,
-) -> Result<(), Rejection> {
+async fn check<N: Net, E: Runtime>(net: &N, env: &E, options: &Options) -> Result<(), Rejection> {
     if options.servers.is_empty() {
         return Err(Rejection::new(Code::BadRequest, "there is no server to switch to"));
     }
@@ -44,9 +34,10 @@ async fn check<N: Net, E: Runtime>(
     let deadline = env.monotonic().saturating_add(options.connect_timeout);
     let mut round = 0u32;
     loop {
-        let dials = options.servers.iter().map(|server| async move {
-            dial_at_most(net, env, server, options, false, version_max).await.err()
-        });
+        let dials = options
+            .servers
+            .iter()
+            .map(|server| async move { dial(net, env, server, options, false).await.err() });
         let errors = join_all(dials).await;
         let mut by_server = options.servers.iter().zip(&errors);
         if let Some(refusal) = by_server.find_map(|(at, error)| lasting(at, error.as_ref()?)) {

@@ -10,8 +10,8 @@ use crate::types::{Lease, ProxyId, Seq, Tenure};
 /// [`Settler::token`](super::Settler::token) and treat it as opaque.
 ///
 /// The text form is `PROXY-SEQ-TENURE-DELIVERY`, as in `17-4211-93-1`, followed by the fencing
-/// token if the proxy is exclusive. Tokens from before protocol version 10 lack tenure and
-/// delivery: `17-4211`.
+/// token if the proxy is exclusive. A token without tenure and delivery, as in `17-4211`,
+/// means the event's latest delivery.
 ///
 /// A restored or recovered cluster has new proxy ids, so it refuses earlier tokens with
 /// `unknown_proxy`.

@@ -168,7 +168,6 @@ impl Client {
     /// - What refuses a publish, such as `channel_full`.
     /// - `bad_request` if an event would be left out as the duplicate of another one with other content.
     /// - `not_allowed` for a missing right, and for best-effort channels, dead letters and `@system`.
-    /// - `version_mismatch` before protocol version 15.
     /// - `no_leader` after the deadline.
     pub async fn transact(&self, transaction: &Transaction) -> Result<Committed, TransactionError> {
         commit(&self.client_guard.shared, transaction).await

@@ -32,7 +32,6 @@ use super::job::{Job, JobError};
 use super::trace::Propagation;
 use super::{Client, Delivery, LeaseTerms, Puller, SubscribeOptions};
 use crate::types::{Code, Name, Rejection, Seq};
-use crate::wire::{Nack, RECORDED_LEASES_SINCE};
 
 /// How long one fetch waits for an event.
 const FETCH_WAIT: Duration = Duration::from_secs(20);
@@ -198,7 +197,6 @@ impl Worker {
         let mut verdicts: Vec<Ended> = Vec::new();
         let ended = loop {
             let now = Instant::now();
-            let version = self.client.server().map_or(0, |server| server.version);
             let turn = running.turn(suspect.as_ref().map(|(seq, _)| *seq), now);
             if suspect.is_some() || !turn.may_pull {
                 verdicts.clear();
@@ -206,8 +204,7 @@ impl Worker {
             if let Some((step, (seq, job))) = turn.step.zip(suspect.take()) {
                 match step {
                     Step::Start => running.start_suspect(seq, job, now),
-                    // An older leader would count an attempt.
-                    Step::GiveBack if version >= Nack::SNOOZE_SINCE => {
+                    Step::GiveBack => {
                         if let Some(waits_for) = running.newly_awaited_by(seq) {
                             tracing::warn!(seq, waits_for, "a suspect waits for a running job");
                         }
@@ -216,12 +213,12 @@ impl Worker {
                             break Err(rejection);
                         }
                     }
-                    Step::GiveBack | Step::Wait => suspect = Some((seq, job)),
+                    Step::Wait => suspect = Some((seq, job)),
                 }
             }
             let has_suspect = suspect.is_some() || !turn.may_pull;
             let free = if has_suspect { 0 } else { self.concurrency - running.count() };
-            let terms = LeaseTerms::default().commit(version >= RECORDED_LEASES_SINCE);
+            let terms = LeaseTerms::default().commit(true);
             let give = || verdicts.clear();
             let fetched = tokio::select! { biased;
                 () = &mut self.stop => break Ok(()),

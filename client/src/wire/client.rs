@@ -68,8 +68,7 @@ pub enum LaneTarget {
     /// An existing lane. Refused with `unknown_lane` if it has expired.
     Existing(LaneId),
     /// A lane that this client had open on an earlier connection. If another client has opened it
-    /// since, that client keeps it and the request is refused with `lane_fenced`. Requires version
-    /// [`REOPENED_SINCE`](super::REOPENED_SINCE).
+    /// since, that client keeps it and the request is refused with `lane_fenced`.
     Reopened(LaneId),
 }
 
@@ -90,7 +89,7 @@ pub struct Publish {
 }
 
 /// Lets the cluster forget a lane whose publishes are all answered, unless it has a name or settings.
-/// Answered by `Done` or `Failed`. Requires version 16.
+/// Answered by `Done` or `Failed`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CloseLane {
@@ -103,8 +102,6 @@ pub struct CloseLane {
 }
 
 impl CloseLane {
-    pub(crate) const SINCE: u16 = 16;
-
     /// The request to close `lane`, which this connection has opened in `epoch`.
     pub fn new(request: u32, lane: LaneId, epoch: u32) -> CloseLane {
         CloseLane { request, lane, epoch }
@@ -256,7 +253,7 @@ pub struct Settle {
 
 /// A verdict on one delivery, from the holder of its token. Refused with `lease_ended` if the event
 /// has been redelivered since or, for a nack or touch, is no longer in flight. Always answered by
-/// `SettleConfirmed`. Requires version [`LEASES_SINCE`](super::LEASES_SINCE).
+/// `SettleConfirmed`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettleDelivery {
     /// The delivery that the verdict is about.
@@ -279,20 +276,10 @@ impl Nack {
     /// A special `delay_ms` for events that were never processed: they are redelivered at once, and
     /// no failed attempt is counted.
     pub const RELEASE: u64 = u64::MAX;
-    /// The protocol version that introduced [`Nack::RELEASE`].
-    pub const RELEASE_SINCE: u16 = 13;
-    /// The protocol version from which a [`SettleDelivery`] may have it.
-    pub(crate) const RELEASE_BY_TOKEN_SINCE: u16 = 15;
-    /// A special `delay_ms`, from protocol version 15 on: the proxy's delays, or without any about
-    /// [`Nack::backoff_ms`]. A [`SettleDelivery`] may have it from version 16 on.
+    /// A special `delay_ms`: the proxy's delays, or without any, one that doubles from a second to a
+    /// minute.
     #[doc(hidden)]
     pub const BACK_OFF: u64 = u64::MAX - 1;
-    /// The protocol version that introduced snoozes, and delays of more than an hour.
-    #[doc(hidden)]
-    pub const SNOOZE_SINCE: u16 = 16;
-    /// The longest delay before that version.
-    #[doc(hidden)]
-    pub const OLDER_DELAY_MS_MAX: u64 = 3_600_000;
     /// Added to a `delay_ms`, so that no failed attempt is counted.
     const SNOOZE: u64 = 1 << 62;
 
@@ -305,27 +292,6 @@ impl Nack {
     #[doc(hidden)]
     pub fn snooze_ms(&self) -> Option<u64> {
         self.delay_ms.checked_sub(Nack::SNOOZE).filter(|ms| *ms <= limits::NACK_DELAY_MS_MAX)
-    }
-
-    /// Makes this the nearest nack that a server of `version` takes. `lease` is that of a token.
-    pub(crate) fn limit_to(&mut self, version: u16, lease: Option<Lease>) {
-        if version >= Nack::SNOOZE_SINCE {
-            return;
-        }
-        self.delay_ms = match (self.delay_ms, lease) {
-            (Nack::BACK_OFF, Some(lease)) => Nack::backoff_ms(lease.delivery),
-            (Nack::BACK_OFF, None) if version < super::handshake::BRIDGE_UPDATES_SINCE => {
-                Nack::backoff_ms(1)
-            }
-            (Nack::BACK_OFF | Nack::RELEASE, _) => return,
-            (ms, _) => self.snooze_ms().unwrap_or(ms).min(Nack::OLDER_DELAY_MS_MAX),
-        };
-    }
-
-    /// The delay after this many failures: it doubles from a second to a minute.
-    #[doc(hidden)]
-    pub fn backoff_ms(failures: u32) -> u64 {
-        (1_000 << (failures.clamp(1, 7) - 1)).min(60_000)
     }
 }
 

@@ -43,7 +43,7 @@ pub struct Delivery {
     /// The event's origin, if this is a dead-letter channel.
     pub dead_letter: Option<Box<DeadLetter>>,
     /// The durable proxy has settled, and committed, every sequence below this one. Taken from the
-    /// latest [`Backlog`]; 0 if there was none, as before protocol version 10.
+    /// latest [`Backlog`]; 0 if there was none.
     ///
     /// [`Backlog`]: super::Backlog
     pub settled_below: Seq,

@@ -42,9 +42,6 @@ pub enum LeaseRule {
 }
 
 impl SettleReported {
-    /// The protocol version that introduced this message.
-    pub const SINCE: u16 = 15;
-
     /// The message for these verdicts, with nothing added yet.
     pub fn new(settle: Settle, lease: Option<Lease>) -> SettleReported {
         SettleReported {

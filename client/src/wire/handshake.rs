@@ -4,18 +4,13 @@
 //! The layout of a refusal and of the start of a hello (magic and versions) never changes, so any
 //! two builds can at least report why they are incompatible.
 
-use std::sync::atomic::{AtomicU16, Ordering};
-
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{Encoded, WireError, put_head, take_head, whole_head};
 use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_token, limits};
 
-/// The newest protocol version that this build speaks. Version 10 added routes for bridged events,
-/// 11 acceptance times in routes, 12 further log commands, 13 filters, users and the release of
-/// deliveries, 14 leases that outlive a leader, 15 changes of bridges, 16 setting the time, 17
-/// the nodes' reports of their memory, and 18 copies of records and holes in a history.
+/// The newest protocol version that this build speaks.
 pub const PROTOCOL_VERSION: u16 = 18;
 /// The oldest protocol version that this build speaks. Earlier builds replicate different state,
 /// and cannot share a cluster with this one.
@@ -24,23 +19,13 @@ pub const PROTOCOL_VERSION_MIN: u16 = 9;
 pub const ROUTES_SINCE: u16 = 10;
 /// The version since which routes carry acceptance times, and nodes exchange their clocks.
 pub const DATED_SINCE: u16 = 11;
-/// The version since which a settlement by token names its delivery.
-pub const LEASES_SINCE: u16 = 10;
 
-/// The version since which a client marks a lane as reopened after a lost connection.
-pub const REOPENED_SINCE: u16 = 10;
 /// The version since which redelivery delays are replicated.
 pub const DELAYS_SINCE: u16 = 12;
 /// The version since which `max_suppliers` counts connected suppliers.
 pub const SUPPLIER_LIMIT_SINCE: u16 = 12;
-/// The version since which the proxies that an import has consumed from are replicated.
-pub const IMPORT_BINDINGS_SINCE: u16 = 12;
 /// The version since which subscriptions may have a filter, and proxies can be purged and moved.
 pub const FILTERS_SINCE: u16 = 13;
-/// The version since which there are users, and a node tells the leader whose request it passes on.
-pub const USERS_SINCE: u16 = 13;
-/// The first version with webhooks.
-pub const WEBHOOKS_SINCE: u16 = 13;
 /// The version since which leases are recorded in the log, can be claimed, and have a chosen length.
 pub const RECORDED_LEASES_SINCE: u16 = 14;
 /// The version since which any client may learn the members' addresses, and a supplier is told of
@@ -48,22 +33,6 @@ pub const RECORDED_LEASES_SINCE: u16 = 14;
 pub const NOTICES_SINCE: u16 = 14;
 /// The version since which bridges can be changed, and a client that only receives sends pings too.
 pub const BRIDGE_UPDATES_SINCE: u16 = 15;
-
-/// The `version_max` of [`Hello::new`].
-static NEWEST: AtomicU16 = AtomicU16::new(PROTOCOL_VERSION);
-
-/// Lowers the newest version that [`Hello::new`] offers, for the whole process. Kept for programs
-/// written against earlier releases; a node follows its own `protocol_version_max` instead.
-#[doc(hidden)]
-pub fn speak_at_most(version: u16) {
-    NEWEST.store(version.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION), Ordering::Relaxed);
-}
-
-/// The newest version that [`Hello::new`] offers; see [`speak_at_most`].
-#[doc(hidden)]
-pub fn newest_version() -> u16 {
-    NEWEST.load(Ordering::Relaxed)
-}
 
 const MAGIC: [u8; 4] = *b"AQDT";
 const HELLO: u8 = 0x01;
@@ -112,8 +81,11 @@ pub struct Hello {
     /// Encoded after the other fields, if set.
     #[serde(skip)]
     pub member: Option<TokenDigest>,
+    /// On a relayed connection, where the client is. Encoded after `member`, if set.
+    #[serde(skip)]
+    pub origin: Option<ClientOrigin>,
     /// On a data connection, asks a follower to refuse with `no_leader` instead of relaying.
-    /// Encoded after the other fields, if set. A node that does not know this field relays.
+    /// Encoded after the other fields, if set.
     #[serde(skip)]
     pub leader_only: bool,
 }
@@ -127,6 +99,7 @@ debug_without_token!(Hello {
     incarnation,
     name,
     member,
+    origin,
     leader_only
 });
 
@@ -182,7 +155,7 @@ impl Hello {
     pub fn new(service: Service, name: impl Into<String>) -> Hello {
         Hello {
             version_min: PROTOCOL_VERSION_MIN,
-            version_max: newest_version(),
+            version_max: PROTOCOL_VERSION,
             service,
             cluster: None,
             node: None,
@@ -190,6 +163,7 @@ impl Hello {
             token: String::new(),
             name: name.into(),
             member: None,
+            origin: None,
             leader_only: false,
         }
     }
@@ -197,17 +171,11 @@ impl Hello {
     /// Encodes the hello as a frame's kind and body. The receiver checks the lengths of token and
     /// name.
     pub fn encode(&self) -> Encoded {
-        self.encode_with_origin(None)
-    }
-
-    /// Like [`Hello::encode`]. The hello of a relayed connection also says where its client is.
-    #[doc(hidden)]
-    pub fn encode_with_origin(&self, origin: Option<&ClientOrigin>) -> Encoded {
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&self.version_min.to_le_bytes());
         bytes.extend_from_slice(&self.version_max.to_le_bytes());
         let bytes = put_head(bytes, self);
-        let bytes = match (self.service, origin) {
+        let bytes = match (self.service, &self.origin) {
             (Service::RelayData | Service::RelayAdmin, Some(origin)) => {
                 put_head(bytes, &(self.member, origin))
             }
@@ -222,27 +190,18 @@ impl Hello {
 
     /// Parses the first frame of a connection. Refuses a peer with no version in common.
     pub fn decode(kind: u8, body: Bytes) -> Result<Hello, WireError> {
-        Ok(Hello::parse(kind, body, PROTOCOL_VERSION)?.0)
+        Hello::parse(kind, body, PROTOCOL_VERSION)
     }
 
-    /// Like [`Hello::decode`], with the origin of a relayed client, for a server that speaks no
-    /// version above `newest`. Lowers `version_max` to `newest`, so [`Hello::version`] respects the
-    /// limit wherever the hello goes.
+    /// Like [`Hello::decode`], for a server that speaks no version above `newest`. Lowers
+    /// `version_max` to `newest`, so [`Hello::version`] respects the limit wherever the hello goes.
     #[doc(hidden)]
-    pub fn decode_with_origin(
-        kind: u8,
-        body: Bytes,
-        newest: u16,
-    ) -> Result<(Hello, Option<ClientOrigin>), WireError> {
-        let (hello, origin) = Hello::parse(kind, body, newest)?;
-        Ok((Hello { version_max: hello.version_max.min(newest), ..hello }, origin))
+    pub fn decode_at_most(kind: u8, body: Bytes, newest: u16) -> Result<Hello, WireError> {
+        let hello = Hello::parse(kind, body, newest)?;
+        Ok(Hello { version_max: hello.version_max.min(newest), ..hello })
     }
 
-    fn parse(
-        kind: u8,
-        body: Bytes,
-        newest: u16,
-    ) -> Result<(Hello, Option<ClientOrigin>), WireError> {
+    fn parse(kind: u8, body: Bytes, newest: u16) -> Result<Hello, WireError> {
         if kind != HELLO {
             return Err(WireError::UnknownKind(kind));
         }
@@ -275,7 +234,7 @@ impl Hello {
         }
         bounded(kind, "bytes of token", &hello.token, limits::TOKEN_BYTES_MAX)?;
         bounded(kind, "bytes of name", &hello.name, limits::PEER_NAME_BYTES_MAX)?;
-        Ok((Hello { version_min: min, version_max: max, member, leader_only, ..hello }, origin))
+        Ok(Hello { version_min: min, version_max: max, member, origin, leader_only, ..hello })
     }
 
     /// The version to speak with this peer: the newest that both know.

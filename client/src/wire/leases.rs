@@ -1,5 +1,4 @@
-//! The client messages that keep leases and choose their length. All require at least version
-//! [`RECORDED_LEASES_SINCE`](super::RECORDED_LEASES_SINCE).
+//! The client messages that keep leases and choose their length.
 
 use std::time::Duration;
 
@@ -105,8 +104,7 @@ impl PullLeased {
     }
 }
 
-/// A `PullLeased` with an id or its worker's name, and answered like one. Requires version
-/// [`PullNamed::SINCE`].
+/// A `PullLeased` with an id or its worker's name, and answered like one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PullNamed {
@@ -136,7 +134,7 @@ impl PullNamed {
 }
 
 /// Settlements, and pulls whose leases share their commit. Each part is checked and answered as a
-/// message of its own. Requires version [`SettleAndPull::SINCE`].
+/// message of its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SettleAndPull {
@@ -147,8 +145,6 @@ pub struct SettleAndPull {
 }
 
 impl SettleAndPull {
-    /// The protocol version that introduced it.
-    pub const SINCE: u16 = 16;
     /// The most settlements, and the most pulls. A message with more ends its connection.
     pub const PARTS_MAX: usize = 32;
 

@@ -50,10 +50,9 @@ pub use codec::{Encoded, Payload, WireError};
 pub use deliver::{DeadLetter, Deliver, Delivery};
 pub use failures::{LeaseRule, SettleReported, Suspect};
 pub use handshake::{
-    ClientOrigin, DATED_SINCE, DELAYS_SINCE, FILTERS_SINCE, Greeting, Hello, IMPORT_BINDINGS_SINCE,
-    LEASES_SINCE, NOTICES_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, RECORDED_LEASES_SINCE,
-    REOPENED_SINCE, ROUTES_SINCE, SUPPLIER_LIMIT_SINCE, Service, USERS_SINCE, WEBHOOKS_SINCE,
-    Welcome, newest_version, speak_at_most,
+    ClientOrigin, DATED_SINCE, DELAYS_SINCE, FILTERS_SINCE, Greeting, Hello, NOTICES_SINCE,
+    PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, RECORDED_LEASES_SINCE, ROUTES_SINCE,
+    SUPPLIER_LIMIT_SINCE, Service, Welcome,
 };
 pub use leases::{
     Claim, Hangup, Held, LeaseTerms, PullLeased, PullNamed, SettleAndPull, TouchDelivery,

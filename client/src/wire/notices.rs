@@ -1,5 +1,4 @@
 //! The messages by which a client learns the members' addresses, and that its events came too late.
-//! All require version [`NOTICES_SINCE`](super::NOTICES_SINCE).
 
 use serde::{Deserialize, Serialize};
 

@@ -204,7 +204,7 @@ pub struct Gap {
 }
 
 /// Tells a plain subscriber that its filter failed on some events. Sent at most four times a
-/// second. Requires version [`FILTERS_SINCE`](super::FILTERS_SINCE).
+/// second.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilterFailed {
     /// The consumer's handle.
@@ -215,7 +215,7 @@ pub struct FilterFailed {
 
 /// Says that a consumer's durable proxy was moved to another position, which gave it a new id.
 /// Precedes every `Attached` for such a proxy, and the `Closed` that the move causes, after which
-/// the client attaches again. Requires version [`FILTERS_SINCE`](super::FILTERS_SINCE).
+/// the client attaches again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moved {
     /// The consumer's handle.

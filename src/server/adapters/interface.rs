@@ -25,7 +25,7 @@ impl LocalDialer {
     /// Connects as the user who has `token`.
     pub async fn connect(&self, token: &str) -> Result<Client, Rejection> {
         let (net, options) = (self.net.clone(), self.options.clone().token(token));
-        Client::connect_at_most(net, TokioRuntime::new(), options, self.version_max).await
+        Client::connect_with(net, TokioRuntime::new(), options.of_node(self.version_max)).await
     }
 }
 

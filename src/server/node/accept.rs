@@ -43,7 +43,7 @@ use crate::transport::{
     ByteStream, FrameError, FrameWriter, Listener, Reader, Stream, Writer, split,
 };
 use crate::types::{ClusterId, Code, Rejection, limits};
-use crate::wire::{ClientOrigin, Greeting, Hello, Service};
+use crate::wire::{Greeting, Hello, Service};
 
 /// Time limit for sending a refusal.
 const REFUSAL_MAX: Duration = Duration::from_secs(1);
@@ -81,8 +81,6 @@ pub struct Connection<S> {
     pub listener: &'static str,
     /// How it is connected: `tcp`, `tls`, `quic`, `rpc` or `local`.
     pub adapter: &'static str,
-    /// Where its client is, if another node has relayed it.
-    pub origin: Option<ClientOrigin>,
 }
 
 impl<S: ByteStream> Connection<S> {
@@ -256,7 +254,7 @@ impl Acceptor {
             // Port scanners and health checks connect and leave.
             Ok(Ok(None)) => return None,
             Ok(Ok(Some(frame))) => {
-                Hello::decode_with_origin(frame.kind, frame.body, config.version_max)
+                Hello::decode_at_most(frame.kind, frame.body, config.version_max)
                     .map_err(Rejection::from)
             }
             Ok(Err(FrameError::Io(error))) => {
@@ -266,19 +264,21 @@ impl Acceptor {
             Ok(Err(error)) => Err(malformed(&error)),
             Err(_) => Err(late()),
         };
-        let admitted = refusal.map_or(decoded, Err).and_then(|(hello, origin)| {
+        let admitted = refusal.map_or(decoded, Err).and_then(|mut hello| {
+            // Only a node may say where a client is.
+            hello.origin.take_if(|_| config.name != PEER);
             let hello = admit(hello, config, self.handler.cluster())?;
             if config.name != PEER && config.ports.is_out_of_descriptors() {
                 return Err(Rejection::new(Code::Overloaded, OUT_OF_DESCRIPTORS));
             }
             let slot =
                 self.slots.clone().try_acquire_owned().map_err(|_| over_limit(config, &hello))?;
-            Ok((hello, origin.filter(|_| config.name == PEER), slot))
+            Ok((hello, slot))
         });
         match admitted {
-            Ok((hello, origin, slot)) => {
+            Ok((hello, slot)) => {
                 let listener = config.name;
-                Some((Connection { hello, reader, writer, from, listener, adapter, origin }, slot))
+                Some((Connection { hello, reader, writer, from, listener, adapter }, slot))
             }
             Err(rejection) => {
                 self.refused(&from, &rejection);

@@ -35,10 +35,10 @@ impl<N: Net> Services<N> {
     /// The client of a connection whose hello the listener has accepted. A refusal is logged.
     pub(super) async fn authenticate<S>(
         &self,
-        Connection { hello, from, listener, adapter, origin, .. }: &Connection<S>,
+        Connection { hello, from, listener, adapter, .. }: &Connection<S>,
     ) -> Result<Client, Rejection> {
         let is_relayed = matches!(hello.service, Service::RelayData | Service::RelayAdmin);
-        let acts_for_client = hello.service == Service::RelayData || origin.is_some();
+        let acts_for_client = hello.service == Service::RelayData || hello.origin.is_some();
         let principal = match hello.member {
             Some(token) if is_relayed => {
                 self.admin_context.principal(&token).ok_or_else(unknown_member_cluster)
@@ -48,7 +48,7 @@ impl<N: Net> Services<N> {
             None => Ok(Principal::Root),
         };
         let direct = || ClientOrigin::new(from, *adapter);
-        let ClientOrigin { addr, adapter, .. } = origin.clone().unwrap_or_else(direct);
+        let ClientOrigin { addr, adapter, .. } = hello.origin.clone().unwrap_or_else(direct);
         // The relaying node logs the refusal, with the client's address.
         if let Some(refusal) =
             principal.as_ref().err().filter(|r| !is_relayed && !r.code.retryable())

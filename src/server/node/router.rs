@@ -162,14 +162,14 @@ impl<N: Net> Services<N> {
         to: Option<NodeId>,
         direction: Direction,
     ) -> Option<Connection<Stream>> {
-        let Connection { hello, reader, writer, from, listener, adapter, origin } = connection;
+        let Connection { hello, reader, writer, from, listener, adapter } = connection;
         let stream = Stream::local_for(reunite(reader, writer).ok()?, adapter);
         let stream = match to.and_then(|to| self.pacers.to(to, &self.node.replica)) {
             Some(pacer) => Stream::local_for(pacer.pace(stream, direction), adapter),
             None => stream,
         };
         let (reader, writer) = split(stream, limits::HANDSHAKE_BYTES_MAX);
-        Some(Connection { hello, reader, writer, from, listener, adapter, origin })
+        Some(Connection { hello, reader, writer, from, listener, adapter })
     }
 
     /// Refuses a relayed client if this node is at its session limit.
@@ -270,7 +270,7 @@ impl<N: Net> Services<N> {
     /// The largest event that a connection may publish. SQS limits a message without its event header.
     fn event_bytes_max<S>(&self, connection: &Connection<S>) -> usize {
         let adapter =
-            connection.origin.as_ref().map_or(connection.adapter, |origin| &origin.adapter);
+            connection.hello.origin.as_ref().map_or(connection.adapter, |origin| &origin.adapter);
         let header = if adapter == sqs::NAME { sqs::HEADER_BYTES_MAX } else { 0 };
         (self.node.sessions.event_bytes_max + header).min(limits::EVENT_BYTES_CEILING)
     }

@@ -49,12 +49,6 @@ impl QosKey {
         if is_keep_latest || is_long_delay { 16 } else { self.since() }
     }
 
-    /// The greatest [`since`](QosKey::since) of the named properties. Unknown names count as 0.
-    pub fn since_of<'a>(names: impl IntoIterator<Item = &'a String>) -> u16 {
-        let keys = names.into_iter().filter_map(|name| name.parse().ok());
-        keys.map(QosKey::since).max().unwrap_or(0)
-    }
-
     /// Parses and validates a value. The word `inherit` yields `None`.
     pub fn parse_value(self, text: &str) -> Result<Option<i64>, SettingError> {
         if parse::spells(text, "inherit") {
@@ -258,7 +252,6 @@ mod tests {
         assert_eq!(postcard::from_bytes::<Qos>(&bytes).unwrap(), qos);
 
         assert_eq!((released.since(), qos.since()), (0, 13));
-        assert_eq!(QosKey::since_of(qos.to_spec().keys()), 13);
         qos.retain_known(13);
         assert_ne!(qos, released);
         qos.retain_known(12);

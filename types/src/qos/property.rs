@@ -1,4 +1,4 @@
-//! [`Property`], by which the messages and log commands of protocol 12 name a QoS property.
+//! [`Property`], by which the stored command `SetQos` and the admin reports name a QoS property.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use super::QosKey;
 
 macro_rules! properties {
     ($($name:ident)*) => {
-        /// A QoS property of release 0.1.0, as reports name it. This enum does not grow. `into()`
+        /// One of the first QoS properties. Logs store it by position, so it never changes. `into()`
         /// gives its [`QosKey`], which has the definition.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
@@ -35,7 +35,7 @@ properties! {
 pub type QosChange = (Property, Option<i64>);
 
 impl QosKey {
-    /// The same property as a [`Property`], if release 0.1.0 has it.
+    /// The same property as a [`Property`], if it is one.
     pub fn property(self) -> Option<Property> {
         PROPERTIES.get(usize::from(self.0)).copied()
     }

@@ -14,7 +14,7 @@ use tarpc::client::RpcError;
 use tarpc::context::Context;
 
 use super::following::{Refresher, is_for_any_member};
-use super::watchdog::Watched;
+use super::watchdog::{PROBE, Watched};
 use super::{AdminClient, AdminError, AdminOptions, DialError, dial};
 use crate::client::Backoff;
 use crate::client::members::LearnedServer;
@@ -24,7 +24,7 @@ use crate::runtime::TokioRuntime;
 use crate::transport::{Net, Network, dial_each};
 use crate::types::{Code, Rejection, advice, limits};
 use crate::wire::admin::{AdminServiceRequest, AdminServiceResponse, Kind, mismatched_response};
-use crate::wire::{Hello, Service, Welcome, newest_version};
+use crate::wire::{Hello, Service, Welcome};
 
 /// The time limit for connecting to one of several servers. It doubles with each round.
 const DIAL_FIRST: Duration = Duration::from_millis(300);
@@ -234,9 +234,7 @@ impl<N: Net> AdminClient<N> {
             // sent, so a read probes the connection before a change. Any answer will do.
             let left = deadline.saturating_duration_since(Instant::now());
             let (service, limit) = (&connection.service, Instant::now() + DIAL_MAX.min(left / 2));
-            if !kind.changes()
-                || matches!(service.send(limit, (*service.probe).clone()).await, Some(Ok(_)))
-            {
+            if !kind.changes() || matches!(service.send(limit, PROBE).await, Some(Ok(_))) {
                 return Ok(connection);
             }
             self.lock().connection = None;
@@ -274,7 +272,7 @@ impl<N: Net> AdminClient<N> {
 
     fn hello(&self) -> Hello {
         Hello {
-            version_max: self.version_max.unwrap_or_else(newest_version),
+            version_max: self.version_max,
             token: self.options.token.clone(),
             cluster: self.options.cluster,
             ..Hello::new(Service::Admin, &self.options.name)
@@ -293,7 +291,7 @@ impl<N: Net> AdminClient<N> {
         let attempt = || async move {
             let patience = patience.min(deadline.saturating_duration_since(Instant::now()));
             let dialled = dial::attempt(&self.net, addr, hello.encode(), patience).await;
-            match dialled.map(|(stream, to)| (Watched::start(stream, to.version), to)) {
+            match dialled.map(|(stream, to)| (Watched::start(stream), to)) {
                 Ok((service, welcome)) if wants_service && welcome.event_bytes_max == 0 => {
                     Err(Missed::OutOfService(service, welcome))
                 }
@@ -424,7 +422,7 @@ fn lacks_index(rejection: &Rejection) -> bool {
     rejection.code == Code::Overloaded && rejection.expected.is_some()
 }
 
-/// The context of one attempt. tarpc panics on a deadline that is years away, in older nodes too.
+/// The context of one attempt. tarpc panics on a deadline that is years away.
 pub(super) fn context(deadline: Instant) -> Context {
     let mut context = Context::current();
     let longest = Duration::from_millis(limits::ADMIN_DEADLINE_MS_MAX);

@@ -32,18 +32,8 @@ pub async fn dial_admin<N: Net>(
     hello: &Hello,
     patience: Duration,
 ) -> Result<(AdminServiceClient, Welcome), DialError> {
-    dial_admin_with(net, addr, hello.encode(), patience).await
-}
-
-/// Like [`dial_admin`], with a hello that is already encoded.
-pub async fn dial_admin_with<N: Net>(
-    net: &N,
-    addr: &str,
-    hello: Encoded,
-    patience: Duration,
-) -> Result<(AdminServiceClient, Welcome), DialError> {
     let (stream, welcome) =
-        attempt(net, addr, hello, patience).await.map_err(|(error, _)| error)?;
+        attempt(net, addr, hello.encode(), patience).await.map_err(|(error, _)| error)?;
     Ok((AdminServiceClient::start(stream), welcome))
 }
 

@@ -14,7 +14,7 @@ macro_rules! methods {
         $(#[$doc:meta])*
         $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
             -> $value:ty = $variant:ident
-        { kind: $kind:expr, on: $on:expr, since: $since:expr, needs: $needs:expr }
+        { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr }
     )*) => {
         impl<N: Net> AdminClient<N> {
             $(method! { $client $(#[$doc])* fn $name -> $value = $variant {

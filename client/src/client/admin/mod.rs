@@ -31,7 +31,7 @@ mod call;
 mod clusters;
 mod converting;
 mod dead_letters;
-pub(crate) mod dial;
+mod dial;
 mod erasure;
 mod events;
 mod following;
@@ -57,6 +57,7 @@ use self::call::Link;
 use super::KnownMembers;
 use crate::transport::{Net, TcpNet};
 use crate::types::{ClusterId, Rejection, debug_without_token};
+use crate::wire::PROTOCOL_VERSION;
 
 /// Connection and retry settings of an [`AdminClient`].
 #[derive(Clone)]
@@ -113,8 +114,8 @@ pub enum AdminError {
 pub struct AdminClient<N: Net = TcpNet> {
     options: AdminOptions,
     net: N,
-    /// The newest protocol version to offer; `None`: the default of a hello.
-    version_max: Option<u16>,
+    /// The newest protocol version to offer.
+    version_max: u16,
     /// Whether a request is repeated while an index of keys is being built.
     waits_for_index: bool,
     members: KnownMembers,
@@ -133,7 +134,14 @@ impl<N: Net> AdminClient<N> {
     pub fn over(net: N, options: AdminOptions) -> AdminClient<N> {
         let members = KnownMembers::new(&options.servers);
         let link = Arc::new(Mutex::new(Link::new(options.servers.len())));
-        AdminClient { options, net, version_max: None, waits_for_index: true, members, link }
+        AdminClient {
+            options,
+            net,
+            version_max: PROTOCOL_VERSION,
+            waits_for_index: true,
+            members,
+            link,
+        }
     }
 
     /// A clone with a connection of its own. A connection runs few requests at a time, so waits would hold up all
@@ -169,6 +177,6 @@ impl<N: Net> AdminClient<N> {
     /// Offers no protocol version above `version_max`. For the clients that a node runs itself.
     #[doc(hidden)]
     pub fn at_most(self, version_max: u16) -> AdminClient<N> {
-        AdminClient { version_max: Some(version_max), ..self }
+        AdminClient { version_max, ..self }
     }
 }

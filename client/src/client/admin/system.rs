@@ -3,10 +3,9 @@
 use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
-use crate::types::Code;
 use crate::wire::admin::{
-    Answer, ChannelListing, ChannelReport, NodeList, Overview, OverviewQuery, StatusReport,
-    SystemEvent, SystemReport,
+    Answer, ChannelListing, ChannelReport, Overview, OverviewQuery, StatusReport, SystemEvent,
+    SystemReport,
 };
 
 impl<N: Net> AdminClient<N> {
@@ -14,47 +13,27 @@ impl<N: Net> AdminClient<N> {
     /// leave out. `None` if the cluster does not have it yet, or the caller may not see it. With
     /// `stale`, the connected node answers from its own state.
     pub async fn system_channel(&self, stale: bool) -> Result<Option<ChannelReport>, AdminError> {
-        let answer: Result<Answer<SystemReport>, AdminError> =
-            async { request!(self, System { stale }) }.await;
-        match answer {
-            Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => Ok(None),
-            answer => Ok(answer?.value.system),
-        }
+        let answer: Answer<SystemReport> = request!(self, System { stale })?;
+        Ok(answer.value.system)
     }
 
     /// Like [`status`](Self::status), with `@system` and the nodes' clocks, timing and differences.
     pub async fn status_report(&self, stale: bool) -> Result<Answer<StatusReport>, AdminError> {
         let answer = self.status(stale).await?;
         let system = self.system_channel(stale).await?;
-        let nodes = match self.nodes().await {
-            Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {
-                NodeList::new(answer.value.cluster_id, None, 0, Vec::new())
-            }
-            nodes => nodes?.value,
-        };
+        let nodes = self.nodes().await?.value;
         let mut bridge_details = Default::default();
         if !stale && !answer.value.bridges.is_empty() {
-            match self.bridge_details().await {
-                Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {}
-                details => bridge_details = details?.value.bridges,
-            }
+            bridge_details = self.bridge_details().await?.value.bridges;
         }
         let mut host_warnings = Vec::new();
         let mut stalled_schedules = Default::default();
         let mut overview = Overview::default();
         if !stale {
-            match self.overview(&OverviewQuery { max: 0, ..OverviewQuery::default() }).await {
-                Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {}
-                totals => overview = totals?.value,
-            }
-            match self.hosts().await {
-                Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {}
-                hosts => host_warnings = hosts?.value.warnings,
-            }
-            match self.stalled_schedules().await {
-                Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => {}
-                stalled => stalled_schedules = stalled?.value,
-            }
+            let totals_only = OverviewQuery { max: 0, ..OverviewQuery::default() };
+            overview = self.overview(&totals_only).await?.value;
+            host_warnings = self.hosts().await?.value.warnings;
+            stalled_schedules = self.stalled_schedules().await?.value;
         }
         Ok(answer.map(|status| StatusReport {
             status,

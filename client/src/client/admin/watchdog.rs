@@ -15,7 +15,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{Notify, watch};
 
 use super::call::context;
-use crate::wire::NOTICES_SINCE;
 use crate::wire::admin::server::AdminStream;
 use crate::wire::admin::{AdminServiceClient, AdminServiceRequest, AdminServiceResponse, Kind};
 
@@ -27,12 +26,13 @@ const CHECKS_TO_HUNG: u32 = 7;
 /// How much longer a change waits for its answer, since it cannot be sent again.
 const CHANGE_GRACE: Duration = Duration::from_secs(3);
 
+/// A request that the node answers by itself, for every caller.
+pub(super) const PROBE: AdminServiceRequest = AdminServiceRequest::ClusterInfo {};
+
 /// An admin connection whose node is watched while requests are open.
 #[derive(Debug, Clone)]
 pub(super) struct Watched {
     pub service: AdminServiceClient,
-    /// A request that the node answers by itself, for every caller.
-    pub probe: Box<AdminServiceRequest>,
     activity: Arc<Activity>,
     /// Its sender is dropped when the node hangs.
     alive: watch::Receiver<()>,
@@ -55,25 +55,19 @@ impl Drop for OpenRequest<'_> {
 }
 
 impl Watched {
-    /// Starts a client on a stream whose handshake has agreed on `version`.
-    pub fn start(stream: Box<dyn AdminStream>, version: u16) -> Watched {
+    /// Starts a client on a stream whose handshake is done.
+    pub fn start(stream: Box<dyn AdminStream>) -> Watched {
         let activity = Arc::<Activity>::default();
         let service = AdminServiceClient::start(Box::new(Counted(stream, activity.clone())));
-        let whoami = AdminServiceRequest::Whoami {};
-        let probe = if version < NOTICES_SINCE && whoami.check_version("", version).is_ok() {
-            whoami
-        } else {
-            AdminServiceRequest::ClusterInfo {}
-        };
         let (sender, alive) = watch::channel(());
-        let hung = until_hung(service.clone(), probe.clone(), activity.clone());
+        let hung = until_hung(service.clone(), activity.clone());
         tokio::spawn(async move {
             tokio::select! { biased;
                 () = sender.closed() => {}
                 () = hung => {}
             }
         });
-        Watched { service, probe: Box::new(probe), activity, alive }
+        Watched { service, activity, alive }
     }
 
     /// Whether a request of this kind should use the connection. A follow-up has no other.
@@ -104,11 +98,7 @@ impl Watched {
     }
 }
 
-async fn until_hung(
-    service: AdminServiceClient,
-    probe: AdminServiceRequest,
-    activity: Arc<Activity>,
-) {
+async fn until_hung(service: AdminServiceClient, activity: Arc<Activity>) {
     loop {
         activity.requested.notified().await;
         let mut reads = activity.reads.load(Relaxed);
@@ -120,9 +110,9 @@ async fn until_hung(
             match silent_checks {
                 0 if activity.open_requests.load(Relaxed) == 0 => break,
                 CHECKS_TO_PROBE => {
-                    let (service, probe) = (service.clone(), probe.clone());
+                    let service = service.clone();
                     let deadline = Instant::now() + CHECK_EVERY * CHECKS_TO_HUNG;
-                    tokio::spawn(async move { service.send(context(deadline), probe).await });
+                    tokio::spawn(async move { service.send(context(deadline), PROBE).await });
                 }
                 CHECKS_TO_HUNG => return,
                 _ => {}

@@ -210,18 +210,6 @@ impl Consumer {
         (self.settling.totals().unconfirmed() as usize) < self.options.unconfirmed_max
     }
 
-    /// What a server of `version` could not decode in an attach request that is still to be sent, and
-    /// the version that it needs.
-    pub(super) fn too_new_for(&self, version: u16) -> Option<(u16, &'static str)> {
-        if !matches!(self.attach_state, AttachState::Absent(_)) || self.failed.is_some() {
-            return None;
-        }
-        let sends_qos = self.options.name.is_some() && !self.as_is;
-        let property = self.options.qos.newest_property().filter(|_| sends_qos);
-        let filter = (self.options.types.since(), "filter");
-        property.into_iter().chain([filter]).find(|(since, _)| version < *since)
-    }
-
     /// Handles `FilterFailed`, which has the totals of the current attachment.
     pub(super) fn filter_failed(&mut self, errors: FilterErrors) {
         let count = self.earlier_filter_errors.saturating_add(errors.count);

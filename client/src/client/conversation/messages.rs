@@ -12,9 +12,8 @@ use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::{
     Attach, Attached, ClientMessage, CloseLane, Closed, Deliver, Detach, ExpiredOnArrival, Failed,
-    Gap, LaneOpened, LaneTarget, OpenLane, Poll, Polled, Publish, PublishAck, PullDone, PullLeased,
-    PullNamed, RECORDED_LEASES_SINCE, REOPENED_SINCE, ROUTES_SINCE, Serve, ServerMessage,
-    SettleConfirmed, Skip,
+    Gap, LaneOpened, OpenLane, Poll, Polled, Publish, PublishAck, PullDone, PullLeased, Serve,
+    ServerMessage, SettleConfirmed, Skip,
 };
 
 /// The description of a message that violates the protocol.
@@ -42,9 +41,9 @@ impl Conversation {
         self.last_request
     }
 
-    /// Ends a lane, and asks the server to forget it if the connection allows that.
+    /// Ends a lane, and asks the server to forget it if there is a connection.
     pub(in crate::client) fn close_lane(&mut self, key: Key) {
-        let can_ask = self.welcome().is_some_and(|welcome| welcome.version >= CloseLane::SINCE);
+        let can_ask = self.welcome().is_some();
         let Some(own) = self.lanes.get_mut(&key) else { return };
         if own.failed().is_none() {
             own.fail(Rejection::new(Code::ShuttingDown, "the publisher was closed"));
@@ -63,19 +62,12 @@ impl Conversation {
     }
 
     fn next_open(&mut self, now: Duration) -> Option<ClientMessage> {
-        let version = self.link.welcome().map_or(0, |welcome| welcome.version);
         loop {
             let due = |(_, at): &(&Key, &Duration)| **at <= now;
             let key = *self.lanes_to_ask.iter().find(due)?.0;
             self.lanes_to_ask.remove(&key);
             let Some(lane) = self.lanes.get(&key) else { continue };
-            let target = match lane.ask() {
-                Some(LaneTarget::Reopened(lane)) if version < REOPENED_SINCE => {
-                    LaneTarget::Existing(lane)
-                }
-                Some(target) => target,
-                None => continue,
-            };
+            let Some(target) = lane.ask() else { continue };
             let mut left = self.lanes_left.iter().filter_map(|left| self.lanes.get(left));
             if !self.lanes_left.contains(&key) && left.any(|left| left.is_meant(lane, &target)) {
                 // Let the previous handle's events go first: opening would fence them.
@@ -96,13 +88,7 @@ impl Conversation {
         event_bytes_max: u64,
     ) -> Option<ClientMessage> {
         let request = self.last_request.wrapping_add(1);
-        let version = self.link.welcome().map_or(0, |welcome| welcome.version);
         for (&key, consumer) in &mut self.consumers {
-            if let Some((since, feature)) = consumer.too_new_for(version) {
-                consumer.fail(too_old(version, &format!("it takes this {feature}"), since));
-                self.openings.remove(&key);
-                self.news.insert(key);
-            }
             if let Some((channel, target, mode)) = consumer.attach(now) {
                 self.request(RequestPurpose::Attach(key));
                 let (consumer, client) = (key.0, self.opener.client);
@@ -110,18 +96,9 @@ impl Conversation {
             }
             if let Some(pull) = consumer.pull(request, key.0, now) {
                 let message = match consumer.terms() {
-                    _ if version >= PullNamed::SINCE && consumer.names_pulls() => {
-                        consumer.named(pull).into()
-                    }
+                    _ if consumer.names_pulls() => consumer.named(pull).into(),
                     None => pull.into(),
-                    Some(terms) if version >= RECORDED_LEASES_SINCE => {
-                        PullLeased::new(pull, terms).into()
-                    }
-                    Some(_) => {
-                        consumer.fail(no_lease_terms(version));
-                        self.news.insert(key);
-                        continue;
-                    }
+                    Some(terms) => PullLeased::new(pull, terms).into(),
                 };
                 self.request(RequestPurpose::Pull(key));
                 return Some(message);
@@ -136,42 +113,32 @@ impl Conversation {
     /// Lanes take turns.
     fn next_publish(&mut self, now: Duration) -> Option<ClientMessage> {
         let frame_bytes = self.link.frame_bytes();
-        loop {
-            let turn = |(&key, lane): (&Key, &mut Box<Lane>)| match lane.tell_of_source() {
-                Some(identity) => Some((key, LaneOutput::Serve { identity })),
-                None => Some((key, lane.say_at_most(frame_bytes, now)?)),
-            };
-            let (last, lanes) = (self.last_lane, &mut self.lanes.active);
-            let later = lanes.range_mut((Excluded(last), Unbounded)).find_map(turn);
-            let (key, said) = later.or_else(|| lanes.range_mut(..=last).find_map(turn))?;
-            let version = self.link.welcome().map_or(0, |welcome| welcome.version);
-            if version < ROUTES_SINCE
-                && matches!(&said, LaneOutput::Publish { events, .. } if events.is_routed())
-            {
-                let what = "it takes events from other clusters";
-                self.fail_lane(key, too_old(version, what, ROUTES_SINCE));
-                continue;
+        let turn = |(&key, lane): (&Key, &mut Box<Lane>)| match lane.tell_of_source() {
+            Some(identity) => Some((key, LaneOutput::Serve { identity })),
+            None => Some((key, lane.say_at_most(frame_bytes, now)?)),
+        };
+        let (last, lanes) = (self.last_lane, &mut self.lanes.active);
+        let later = lanes.range_mut((Excluded(last), Unbounded)).find_map(turn);
+        let (key, said) = later.or_else(|| lanes.range_mut(..=last).find_map(turn))?;
+        self.last_lane = key;
+        Some(match said {
+            LaneOutput::Publish {
+                identity: LaneIdentity { lane, epoch },
+                first_sequence,
+                events,
+            } => Publish::new(lane, epoch, first_sequence, events).into(),
+            LaneOutput::Skip { identity: LaneIdentity { lane, epoch }, through } => {
+                let request = self.request(RequestPurpose::Skip(key));
+                Skip { request, lane, epoch, through }.into()
             }
-            self.last_lane = key;
-            return Some(match said {
-                LaneOutput::Publish {
-                    identity: LaneIdentity { lane, epoch },
-                    first_sequence,
-                    events,
-                } => Publish::new(lane, epoch, first_sequence, events).into(),
-                LaneOutput::Skip { identity: LaneIdentity { lane, epoch }, through } => {
-                    let request = self.request(RequestPurpose::Skip(key));
-                    Skip { request, lane, epoch, through }.into()
-                }
-                LaneOutput::Serve { identity: LaneIdentity { lane, epoch } } => {
-                    let request = self.request(RequestPurpose::Serve(key));
-                    Serve { request, lane, epoch }.into()
-                }
-                LaneOutput::Polled { identity: LaneIdentity { lane, epoch }, poll, count } => {
-                    Polled { lane, epoch, poll, count }.into()
-                }
-            });
-        }
+            LaneOutput::Serve { identity: LaneIdentity { lane, epoch } } => {
+                let request = self.request(RequestPurpose::Serve(key));
+                Serve { request, lane, epoch }.into()
+            }
+            LaneOutput::Polled { identity: LaneIdentity { lane, epoch }, poll, count } => {
+                Polled { lane, epoch, poll, count }.into()
+            }
+        })
     }
 
     /// Handles a message. A protocol violation ends the connection: see
@@ -486,15 +453,4 @@ impl Conversation {
         self.leave_if_unavailable(Some(code));
         Ok(())
     }
-}
-
-/// The rejection for a feature that the cluster's protocol version lacks.
-pub(super) fn too_old(version: u16, what: &str, since: u16) -> Rejection {
-    let message = format!("the cluster speaks protocol {version}; {what} from {since} on");
-    Rejection::new(Code::VersionMismatch, message)
-        .hint("upgrade its nodes and remove their protocol_version_max")
-}
-
-fn no_lease_terms(version: u16) -> Rejection {
-    too_old(version, "leases can be committed or given a length", RECORDED_LEASES_SINCE)
 }

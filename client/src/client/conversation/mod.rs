@@ -54,8 +54,7 @@ pub use settling::{Settlements, Settling, Verdict};
 
 use super::{ConnectionEvent, DeliveryToken, Options, PublishOptions, SubscribeOptions};
 use crate::types::{ClusterId, Code, ConsumerIdentity, LaneId, Name, Opener, Rejection, Seq};
-use crate::wire::handshake::BRIDGE_UPDATES_SINCE;
-use crate::wire::{Claim, ClientMessage, Nack, RECORDED_LEASES_SINCE, Welcome};
+use crate::wire::{Claim, ClientMessage, Nack, Welcome};
 use lanes::Lanes;
 use link::Link;
 use spare_lanes::SpareLanes;
@@ -108,8 +107,6 @@ pub struct Conversation {
     /// For each lane that was opened on the current connection, the key that opened it last.
     holders: BTreeMap<LaneId, Key>,
     spare_lanes: SpareLanes,
-    /// The protocol version of the latest connection.
-    version: u16,
     /// Consumers whose detach the server has not confirmed.
     leaving: BTreeSet<Key>,
     /// Keys whose handles must be woken.
@@ -155,7 +152,6 @@ impl Conversation {
             claims: Vec::new(),
             holders: BTreeMap::new(),
             spare_lanes: SpareLanes::default(),
-            version: 0,
             leaving: BTreeSet::new(),
             news: BTreeSet::new(),
             events: VecDeque::new(),
@@ -248,11 +244,9 @@ impl Conversation {
         }
     }
 
-    /// Reports the failed attempt number `attempt` of a job, which comes again after a growing delay.
-    pub(super) fn back_off(&mut self, key: Key, seq: Seq, attempt: u32) {
-        if self.version < BRIDGE_UPDATES_SINCE {
-            self.settle(key, &[seq], Verdict::Nack { delay_ms: Nack::backoff_ms(attempt) });
-        } else if let Some(consumer) = self.consumers.get_mut(&key) {
+    /// Reports a failed attempt of a job, which comes again after a growing delay.
+    pub(super) fn back_off(&mut self, key: Key, seq: Seq) {
+        if let Some(consumer) = self.consumers.get_mut(&key) {
             consumer.special_nack(seq, Nack::BACK_OFF, &mut self.last_batch);
         }
     }
@@ -274,9 +268,8 @@ impl Conversation {
     /// Detaches a consumer, once none of its deliveries is guarded. Its verdicts are still sent until
     /// they are confirmed.
     pub fn leave_consumer(&mut self, key: Key) {
-        let can_release = self.version >= Nack::RELEASE_SINCE;
         let consumer = self.consumers.get_mut(&key);
-        if consumer.is_some_and(|consumer| consumer.drain(can_release, &mut self.last_batch)) {
+        if consumer.is_some_and(|consumer| consumer.drain(&mut self.last_batch)) {
             return;
         }
         let up = self.link.welcome().is_some();
@@ -295,12 +288,9 @@ impl Conversation {
         self.sweep();
     }
 
-    /// Releases a consumer's `unprocessed` deliveries and those that were never taken. An
-    /// older server does not support this and lets their leases expire.
+    /// Releases a consumer's `unprocessed` deliveries and those that were never taken.
     pub(super) fn release_pulled(&mut self, key: Key, unprocessed: &[Seq]) {
-        if self.version >= Nack::RELEASE_SINCE
-            && let Some(consumer) = self.consumers.get_mut(&key)
-        {
+        if let Some(consumer) = self.consumers.get_mut(&key) {
             consumer.release(unprocessed, &mut self.last_batch);
         }
     }
@@ -366,15 +356,11 @@ impl Conversation {
         if self.cluster.replace(welcome.cluster).is_some_and(|before| before != welcome.cluster) {
             self.cluster_replaced();
         }
-        if welcome.version >= RECORDED_LEASES_SINCE {
-            let identity =
-                |key: &Key| ConsumerIdentity { client: self.opener.client, consumer: key.0 };
-            let claims = self.consumers.iter().filter_map(|(key, c)| c.claim(identity(key)));
-            self.claims = claims.collect();
-        }
+        let identity = |key: &Key| ConsumerIdentity { client: self.opener.client, consumer: key.0 };
+        let claims = self.consumers.iter().filter_map(|(key, c)| c.claim(identity(key)));
+        self.claims = claims.collect();
         self.leave = None;
         self.holders.clear();
-        self.version = welcome.version;
         self.connect_by = None;
         self.lanes_to_ask = self.lanes.all().keys().map(|&key| (key, Duration::ZERO)).collect();
         self.event(ConnectionEvent::Connected {

@@ -8,7 +8,6 @@ use tokio::sync::oneshot;
 
 use super::Conversation;
 use super::deadline::last_answer_wait;
-use super::messages::too_old;
 use crate::client::{Committed, Transaction, TransactionError};
 use crate::types::{Code, Rejection, Seq, SeqRanges};
 use crate::wire::{ClientMessage, Transact, TransactIf, Transacted};
@@ -152,20 +151,7 @@ impl Conversation {
 
     pub(super) fn next_transaction(&mut self, now: Duration) -> Option<ClientMessage> {
         let all = &mut self.transactions;
-        let is_too_new =
-            |open: &Open| !open.versions.is_empty() && self.version < TransactIf::SINCE;
-        let request = loop {
-            let &(_, request) = all.unsent.first().filter(|(at, _)| *at <= now)?;
-            if !all.open.get(&request).is_some_and(is_too_new) {
-                break request;
-            }
-            let why = too_old(self.version, "it has expected versions", TransactIf::SINCE);
-            all.fail(request, why.into());
-        };
-        if self.version < Transact::SINCE {
-            all.fail_all(&too_old(self.version, "it has transactions", Transact::SINCE));
-            return None;
-        }
+        let &(_, request) = all.unsent.first().filter(|(at, _)| *at <= now)?;
         all.unsent.pop_first();
         let open = all.open.get_mut(&request)?;
         open.unanswered += 1;

@@ -83,12 +83,12 @@ impl Attempts {
             (Ok(_), None) => Err("the consumer has ended".into()),
             (Err(error), _) => Err(error),
         };
-        let ending = interrupts.limits.verdict(attempt, outcome, interruption);
+        let ending = interrupts.limits.verdict(outcome, interruption);
         match (&ending, interruption) {
             (Some(Ending::GiveUp { reason }), _) => {
                 tracing::warn!(seq, ?reason, "a job is given up")
             }
-            (Some(Ending::BackOff { reason, .. }), _) => {
+            (Some(Ending::BackOff { reason }), _) => {
                 tracing::warn!(seq, attempt, error = ?reason, "a job has failed");
             }
             (_, Some(why)) => tracing::info!(seq, ?why, "a job was interrupted"),
@@ -96,7 +96,7 @@ impl Attempts {
         }
         let ending = ending?;
         let failure = match &ending {
-            Ending::GiveUp { reason } | Ending::BackOff { reason, .. } => Some(reason.as_str()),
+            Ending::GiveUp { reason } | Ending::BackOff { reason } => Some(reason.as_str()),
             Ending::Retry(_) => Some("the handler asked for a retry"),
             _ => None,
         };

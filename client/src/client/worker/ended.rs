@@ -12,7 +12,7 @@ pub enum Ending {
     Retry(Duration),
     Snooze(Duration),
     GiveUp { reason: String },
-    BackOff { attempt: u32, reason: String },
+    BackOff { reason: String },
 }
 
 /// Queues a job's verdict when it is dropped, so that a cancelled worker loses none.
@@ -57,8 +57,8 @@ impl Drop for Ended {
             Ending::GiveUp { reason } => {
                 conversation.settle(key, &[seq], Verdict::Terminate { reason: reason.clone() });
             }
-            Ending::BackOff { attempt, reason } => {
-                conversation.back_off(key, seq, *attempt);
+            Ending::BackOff { reason } => {
+                conversation.back_off(key, seq);
                 conversation.add_reason(key, seq, reason);
             }
         }

@@ -126,11 +126,10 @@ impl Limits {
     /// The verdict on an attempt. With `None`, nothing is sent.
     pub fn verdict(
         self,
-        attempt: u32,
         outcome: Result<(), JobError>,
         interruption: Option<Interruption>,
     ) -> Option<Ending> {
-        let back_off = |reason| Ending::BackOff { attempt, reason };
+        let back_off = |reason| Ending::BackOff { reason };
         Some(match (interruption, outcome.map_err(|error| error.0)) {
             (Some(Interruption::Cancelled | Interruption::LeaseLost), _) => return None,
             (Some(Interruption::Timeout), _) => {

@@ -192,7 +192,7 @@ pub struct LegQuery {
 pub struct PeerLegs {
     /// Whether the caller may pass on the events of other clusters.
     pub may_relay: bool,
-    /// Whether all nodes speak the protocol version that `update_import` needs.
+    /// Always true. A bridge of release 0.6.0 calls `update_import` only if it is.
     pub takes_updates: bool,
     /// One for each question, in their order.
     pub legs: Vec<PeerLeg>,

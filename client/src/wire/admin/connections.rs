@@ -21,7 +21,7 @@ pub struct ConnectionList {
 #[non_exhaustive]
 pub struct UnansweredNode {
     pub node: NodeId,
-    /// Why not: it cannot be reached, is out of service, or is too old.
+    /// Why not: it cannot be reached, or is out of service.
     pub reason: String,
 }
 

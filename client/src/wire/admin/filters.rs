@@ -1,5 +1,4 @@
-//! Admin values that describe filters. The other reports omit filters, because clients of protocol
-//! version 12 cannot decode them.
+//! Admin values that describe filters. The other reports omit filters.
 
 use serde::{Deserialize, Serialize};
 

@@ -4,9 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{HostLoad, HostState, Name, NodeId};
 
-/// The first protocol version with hosts.
-pub const HOSTS_SINCE: u16 = 13;
-
 /// What an agent says about its host, every [`HOST_REPORT_EVERY_MS`](crate::types::HOST_REPORT_EVERY_MS).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

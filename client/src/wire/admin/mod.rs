@@ -42,7 +42,6 @@ mod system;
 mod transport;
 mod users;
 mod values;
-mod version;
 mod webhooks;
 
 pub use archives::*;
@@ -70,7 +69,7 @@ pub use redefine::*;
 pub use repair::*;
 pub(crate) use server::mismatched_response;
 pub(crate) use service::Kind;
-pub use service::{AdminService, AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
+pub use service::{AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
 pub use subjects::*;
 pub use system::*;
 pub use transport::{client_transport, server_transport};

@@ -5,8 +5,6 @@ use serde::{Deserialize, Serialize};
 use super::{ComparedValues, NodeDifference, NodeReport};
 use crate::types::{ClusterId, Name, NodeId, ProxyActivity, ProxyCondition, Seq};
 
-/// The first protocol version with `overview` and `nodes`.
-pub const OVERVIEW_SINCE: u16 = 13;
 /// The most channels in one [`Overview`].
 pub const OVERVIEW_CHANNELS_MAX: u64 = 1_000;
 /// The most failing webhooks that one [`Overview`] lists.
@@ -108,7 +106,7 @@ pub struct Overview {
     /// The indexes of keys that the answering node is building. Empty without the role `monitor`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub key_index_builds: Vec<super::KeyIndexBuild>,
-    /// `None` if a node before release 0.3.0 answers.
+    /// The cluster's id.
     #[serde(default)]
     pub cluster_id: Option<ClusterId>,
     /// The answering node's setting `cluster_name`.
@@ -233,7 +231,7 @@ pub struct ChannelSummary {
     pub replay_allowance_bytes: u64,
     /// The sequence of the newest event, or 0 if there is none.
     pub last_seq: Seq,
-    /// The worst condition of its proxies. Absent without any, and from a node before release 0.6.0.
+    /// The worst condition of its proxies. Absent without any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<ProxyCondition>,
     /// The workers that have one of its jobs or ask for one, summed over its proxies.
@@ -383,7 +381,7 @@ pub struct TimeChange {
     /// How many schedules fire at once, because their next time is skipped.
     pub schedules_due: u64,
     /// Whether the events whose dates lie before the new time keep those dates. Otherwise all dates
-    /// move. It is true if the time goes back and all nodes speak protocol 17.
+    /// move. It is true if the time goes back.
     #[serde(default)]
     pub keeps_past_dates: bool,
 }

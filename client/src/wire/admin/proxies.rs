@@ -25,7 +25,7 @@ pub struct ProxyBacklog {
 pub struct BacklogList {
     /// The backlogs by the name of their proxy.
     pub backlogs: BTreeMap<Name, ProxyBacklog>,
-    /// Their conditions and jobs. Empty if a node before release 0.3.0 answers.
+    /// Their conditions and jobs.
     #[serde(default)]
     pub activities: BTreeMap<Name, ProxyActivity>,
 }

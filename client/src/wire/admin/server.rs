@@ -12,8 +12,7 @@ use tarpc::server::{BaseChannel, Channel, Serve};
 use super::{AdminServiceRequest, AdminServiceResponse, server_transport};
 use crate::types::{Code, Rejection, limits};
 
-/// Answers admin requests of any operation. Every handler is also an
-/// [`AdminService`](super::AdminService).
+/// Answers admin requests of any operation.
 pub trait RequestHandler: Send + Sync + 'static {
     /// Answers one request. An error is sent as the rejection of that request.
     fn handle(

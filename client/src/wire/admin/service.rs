@@ -5,7 +5,7 @@ use tarpc::client::{Config, NewClient, RpcError};
 use tarpc::context::Context;
 use tracing::instrument::WithSubscriber;
 
-use super::server::{AdminStream, RequestHandler};
+use super::server::AdminStream;
 use super::*;
 use crate::types::{
     AccessKey, BridgeSpec, BridgeUpdate, ClusterId, Code, Forecast, HostLoad, JobPage, JobQuery,
@@ -47,78 +47,23 @@ fn leader_unless(stale: bool) -> RunsOn {
     if stale { RunsOn::Receiver } else { RunsOn::Leader }
 }
 
-/// Expands to the tarpc service `AdminService`, the properties of each request, and an implementation
-/// of `AdminService` for every `RequestHandler`.
+/// Expands to the tarpc service `AdminService`, and the properties of each request.
 macro_rules! service {
     ($(
         $(#[$doc:meta])*
         $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
             -> $value:ty = $variant:ident
-        { kind: $kind:expr, on: $on:expr, since: $since:expr, needs: $needs:expr }
+        { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr }
     )*) => {
-        /// tarpc's expansion. Its trait has no default methods, so it could not grow.
-        mod generated {
-            use super::*;
-
-            /// The operations of the admin service.
-            #[tarpc::service(derive = [Clone, serde::Serialize, serde::Deserialize])]
-            pub trait AdminService {
-                $(
-                    $(#[$doc])*
-                    async fn $name($($arg: $type),*) -> Result<$value, Rejection>;
-                )*
-            }
-
-            impl AdminServiceClient {
-                /// Sends a request of any operation.
-                #[doc(hidden)]
-                pub fn send(
-                    &self,
-                    context: Context,
-                    request: AdminServiceRequest,
-                ) -> BoxFuture<'_, Result<AdminServiceResponse, RpcError>> {
-                    Box::pin(self.0.call(context, request))
-                }
-            }
-
-            /// Serves an implementation of the public trait.
-            #[derive(Debug, Clone)]
-            pub struct Adapter<S>(pub(super) S);
-
-            impl<S: super::AdminService> AdminService for Adapter<S> {
-                $(
-                    async fn $name(
-                        self,
-                        context: Context,
-                        $($arg: $type),*
-                    ) -> Result<$value, Rejection> {
-                        self.0.$name(context, $($arg),*).await
-                    }
-                )*
-            }
-        }
-
-        pub use generated::{AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
-
         /// The admin RPC service, which every node offers. Unless an operation says otherwise, a
         /// node that is not the leader forwards the request to the leader, or rejects it with the
         /// retryable code `no_leader`.
-        ///
-        /// An operation that an implementation leaves out is rejected with `version_mismatch`.
-        #[allow(async_fn_in_trait, unused_variables)]
-        pub trait AdminService: Sized {
+        #[tarpc::service(derive = [Clone, serde::Serialize, serde::Deserialize])]
+        pub trait AdminService {
             $(
                 $(#[$doc])*
-                async fn $name(self, context: Context, $($arg: $type),*) -> Result<$value, Rejection> {
-                    let message = concat!("this service has no operation `", stringify!($name), "`");
-                    Err(Rejection::new(Code::VersionMismatch, message))
-                }
+                async fn $name($($arg: $type),*) -> Result<$value, Rejection>;
             )*
-
-            /// The serving function for tarpc's `Channel::execute`.
-            fn serve(self) -> generated::ServeAdminService<generated::Adapter<Self>> {
-                generated::AdminService::serve(generated::Adapter(self))
-            }
         }
 
         /// An admin operation without its arguments or result.
@@ -160,10 +105,10 @@ macro_rules! service {
                 }
             }
 
-            pub(super) fn since(&self) -> version::Since {
-                use version::*;
+            /// The protocol version that this request needs, and the feature that needs it.
+            fn since(&self) -> Option<(u16, &'static str)> {
                 match self {
-                    $(Self::$variant { $($arg $(: $alias)?),* } => $since,)*
+                    $(Self::$variant { $($arg $(: $alias)?),* } => None $(.or($since))?,)*
                 }
             }
 
@@ -189,29 +134,26 @@ macro_rules! service {
                 }
             }
         }
-
-        #[doc(hidden)]
-        impl<H: RequestHandler> AdminService for H {
-            $(
-                async fn $name(
-                    self,
-                    context: Context,
-                    $($arg: $type),*
-                ) -> Result<$value, Rejection> {
-                    let request = AdminServiceRequest::$variant { $($arg),* };
-                    match self.handle(context, request).await? {
-                        AdminServiceResponse::$variant(result) => result,
-                        _ => Err(mismatched_response()),
-                    }
-                }
-            )*
-        }
     };
 }
 
 crate::admin_operations!(service);
 
 impl AdminServiceRequest {
+    /// Refuses this request if `node`, which speaks protocol `version`, cannot decode it. That node
+    /// would close the connection without an answer.
+    #[doc(hidden)]
+    pub fn check_version(&self, node: &str, version: u16) -> Result<(), Rejection> {
+        let Some((since, feature)) = self.since().filter(|(since, _)| version < *since) else {
+            return Ok(());
+        };
+        let message = format!(
+            "{feature} needs protocol version {since}, and the connection to {node} speaks {version}"
+        );
+        Err(Rejection::new(Code::VersionMismatch, message)
+            .hint("upgrade all nodes, and remove protocol_version_max from their configuration"))
+    }
+
     /// Whether this request changes the cluster.
     #[doc(hidden)]
     pub fn is_change(&self) -> bool {
@@ -235,6 +177,16 @@ impl AdminServiceRequest {
 }
 
 impl AdminServiceClient {
+    /// Sends a request of any operation.
+    #[doc(hidden)]
+    pub fn send(
+        &self,
+        context: Context,
+        request: AdminServiceRequest,
+    ) -> BoxFuture<'_, Result<AdminServiceResponse, RpcError>> {
+        Box::pin(self.0.call(context, request))
+    }
+
     /// Starts a client on a stream whose handshake is done. Not generic, so that tarpc's client and
     /// the JSON codec are compiled once.
     pub(crate) fn start(stream: Box<dyn AdminStream>) -> AdminServiceClient {

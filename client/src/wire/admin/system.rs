@@ -3,9 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{
-    AdminServiceRequest, ChannelEntry, ChannelReport, ClockReport, ClusterStatus, StretchedTiming,
-};
+use super::{ChannelEntry, ChannelReport, ClockReport, ClusterStatus, StretchedTiming};
 use crate::types::{Name, NodeId, Timestamp};
 
 /// The first protocol version that has the channel `@system`.
@@ -101,20 +99,4 @@ pub struct SystemEvent {
     pub reporter: Option<NodeId>,
     /// A JSON object.
     pub data: Value,
-}
-
-impl AdminServiceRequest {
-    /// Whether any argument is the name `@system`, which a node before [`SYSTEM_SINCE`] cannot parse.
-    #[doc(hidden)]
-    pub fn names_system(&self) -> bool {
-        fn has(value: &Value, name: &str) -> bool {
-            match value {
-                Value::String(text) => text == name,
-                Value::Array(items) => items.iter().any(|item| has(item, name)),
-                Value::Object(fields) => fields.values().any(|field| has(field, name)),
-                _ => false,
-            }
-        }
-        serde_json::to_value(self).is_ok_and(|json| has(&json, Name::system().as_str()))
-    }
 }

@@ -94,7 +94,7 @@ fn frames() -> LengthDelimitedCodec {
     LengthDelimitedCodec::builder().max_frame_length(limits::ADMIN_BYTES_MAX).new_codec()
 }
 
-/// The JSON of tarpc's `ClientMessage`, with `pages` and `protocol` added. Older nodes ignore them.
+/// The JSON of tarpc's `ClientMessage`, with `pages` and `protocol` added.
 #[derive(Serialize, Deserialize)]
 enum WireRequest {
     Request {
@@ -299,7 +299,7 @@ fn too_large(mut reply: Reply, pages: bool) -> io::Result<Vec<u8>> {
         false => (
             Code::VersionMismatch,
             limits::ADMIN_BYTES_MAX as u64,
-            "upgrade the client and the node that it asks: newer ones take answers in pages",
+            "add \"pages\": true to the request",
         ),
     };
     let why =

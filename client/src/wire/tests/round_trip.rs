@@ -32,11 +32,14 @@ fn every_example_comes_back() {
 }
 
 #[test]
-fn only_a_relay_says_which_member_cluster_a_client_is() {
+fn only_a_relay_says_who_and_where_its_client_is() {
     let member = Some(TokenDigest::of_new([7; 32]).1);
-    for (service, heard) in [(Service::RelayData, member), (Service::Data, None)] {
-        let hello = Hello { member, ..Hello::new(service, "node 2") };
-        assert_eq!(back(hello.encode(), Hello::decode), Hello { member: heard, ..hello });
+    let origin = Some(ClientOrigin::new("192.0.2.1:5", "tls"));
+    for (member, origin) in [(member, None), (None, origin.clone()), (member, origin)] {
+        let relayed = Hello { member, origin, ..Hello::new(Service::RelayData, "node 2") };
+        assert_eq!(back(relayed.encode(), Hello::decode), relayed);
+        let direct = Hello { service: Service::Data, ..relayed };
+        assert_eq!(back(direct.encode(), Hello::decode), Hello::new(Service::Data, "node 2"));
     }
 }
 

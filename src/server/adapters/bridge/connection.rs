@@ -129,8 +129,8 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         options: Options,
         members: KnownMembers,
     ) -> Result<Client, Rejection> {
-        let (net, env) = (net.clone(), self.node.env.clone());
-        Client::connect_knowing(net, env, options, self.node.version_max, members).await
+        let options = Options { members: Some(members), ..options.of_node(self.node.version_max) };
+        Client::connect_with(net.clone(), self.node.env.clone(), options).await
     }
 
     /// Makes the first contact and pins both cluster ids. That changes the definition, so the
@@ -325,7 +325,6 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             Box::pin(async move {
                 match peer.peer_legs(Vec::new(), None).await {
                     Ok(answer) => Ok(answer.value.may_relay),
-                    Err(AdminError::Refused(why)) if why.code == Code::VersionMismatch => Ok(false),
                     Err(AdminError::Refused(why)) => Err(why),
                     Err(error) => Err(Rejection::new(Code::NoLeader, error.to_string())),
                 }
@@ -404,7 +403,6 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
                 hops_max: limits::HOPS_MAX,
                 origin: None,
                 event_bytes_max: 0,
-                dated: false,
                 priorities: spec.priorities.clone(),
             },
             may_relay: (leg.way == Direction::Export && self.is_member()).then(|| self.may_relay()),

@@ -31,7 +31,6 @@ use crate::core::session::Suppliers;
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
 use crate::types::{Code, Direction, EventBytes, Name, Rejection, Seq, Timestamp, advice};
-use crate::wire::DATED_SINCE;
 
 /// The credit, in events, for a source in this cluster. It is small because it is renewed in
 /// halves, and other clients wait while the leader serves each half.
@@ -94,8 +93,6 @@ struct SourceProgress {
     window: SendWindow,
     /// For an export, the limit on `sent_bytes`. An import limits its credit instead.
     byte_window: Option<ByteWindow>,
-    /// The events of the batch that is being sent.
-    taken: Vec<Seq>,
     /// An estimate of the events that the source has not delivered yet: its last pending count,
     /// less the events settled since.
     behind: u64,
@@ -126,7 +123,6 @@ impl<'e, E: Runtime> InFlight<'e, E> {
             sent_bytes: 0,
             window,
             byte_window: (way == Direction::Export).then(|| ByteWindow::new(env.monotonic())),
-            taken: Vec::new(),
             behind: 0,
             spared_bytes: 0,
             quiet: 0,
@@ -213,12 +209,6 @@ impl<'e, E: Runtime> InFlight<'e, E> {
         }
     }
 
-    /// The events that the leg has taken, and that may be unsettled.
-    fn held(&self) -> Vec<Seq> {
-        let progress = self.lock();
-        progress.sent.iter().map(|event| event.seq).chain(progress.taken.iter().copied()).collect()
-    }
-
     /// The backlog: events that the source has not delivered, plus those in flight.
     fn waiting(&self) -> LegBacklog {
         let progress = self.lock();
@@ -263,7 +253,6 @@ impl<C: Cluster> LegTask<C> {
                 "the destination disconnected right after the handshake",
             );
         };
-        self.transform.dated = there.version >= DATED_SINCE;
         self.transform.origin = origin;
         self.transform.event_bytes_max = there.event_bytes_max as usize;
         let settler = subscriber.settler();
@@ -276,8 +265,8 @@ impl<C: Cluster> LegTask<C> {
     }
 
     /// Publishes the leg's backlog, and whether the destination is blocking. Returns, to restart
-    /// the leg, if an import's proxy needs recording: it may have started while some member was too
-    /// old to read that command.
+    /// the leg, if an import's proxy needs recording: a client that reconnects may have created
+    /// another one.
     async fn watch<E: Runtime>(
         &self,
         (source, settler): (&Client, &Settler),
@@ -300,11 +289,6 @@ impl<C: Cluster> LegTask<C> {
             self.status.waiting(&self.key, flight.waiting());
             flight.env.sleep(POLL_INTERVAL).await;
             flight.poll_source(source.server().is_some());
-            if self.source.has_short_leases(source)
-                && let Err(rejection) = settler.touch(&flight.held()).await
-            {
-                return rejection;
-            }
         }
         Rejection::new(Code::UnknownProxy, "the import restarts to record its proxy")
     }
@@ -367,7 +351,6 @@ impl<C: Cluster> LegTask<C> {
             progress.behind =
                 last.pending.saturating_sub(already_handled + progress.sent.len() as u64);
             (progress.quiet, progress.spared_bytes) = (0, settler.spared_bytes());
-            progress.taken = batch.iter().map(|delivery| delivery.seq).collect();
         }
         let mut transform = transform.clone();
         if let Some(origin) = &mut transform.origin {
@@ -422,7 +405,6 @@ impl<C: Cluster> LegTask<C> {
             settler.ack(&not_forwarded).await?;
         }
         self.publish(forwarded, settler, publisher, flight).await?;
-        flight.lock().taken.clear();
         Ok(())
     }
 

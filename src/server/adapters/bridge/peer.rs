@@ -48,7 +48,7 @@ pub(crate) async fn ask_peer<N: Net>(
     let queries = queries(bridge, importer);
     let mut answer = peer.peer_legs(queries, spec.known_as.clone()).await?.value;
     let existing = spec.legs.iter().zip(&mut answer.legs).filter(|(_, at)| at.ledger.is_some());
-    for (leg, at_peer) in existing.filter(|_| answer.takes_updates) {
+    for (leg, at_peer) in existing {
         let current = cluster.read(|machine| machine.bridge(bridge.name()).cloned());
         // A bridge that has changed is about to be restarted.
         let Some(current) = current.filter(|current| current.spec() == spec) else { break };

@@ -1,20 +1,12 @@
 //! The durable proxy that a leg consumes from, and its replacement if it was deleted.
 
-use aqueduct_client::unstable::BRIDGE_UPDATES_SINCE;
-
 use super::supervisor::propose;
 use crate::client::{Client, Delivery, SubscribeOptions, Subscriber};
 use crate::core::delivery::Cluster;
 use crate::core::filter::Origin;
 use crate::core::machine::{BindImport, ImportBinding, Machine};
 use crate::support::log::warn;
-use crate::types::{
-    BridgeId, BridgeSpec, ClusterId, Code, Direction, Leg, ProxyId, QosKey, Rejection, Seq, Start,
-};
-use crate::wire::IMPORT_BINDINGS_SINCE;
-
-/// The lease at a new proxy of an older peer. See [`SourceProxy::has_short_leases`].
-const SHORT_LEASE_MS: i64 = 5_000;
+use crate::types::{BridgeId, ClusterId, Code, Direction, Leg, ProxyId, Rejection, Seq, Start};
 
 /// The durable proxy at which a leg's events wait.
 pub struct SourceProxy<C> {
@@ -32,18 +24,9 @@ impl<C: Cluster> SourceProxy<C> {
     /// Attaches to the proxy. An import commits the proxy's id before it consumes anything.
     pub async fn attach(&self, client: &Client) -> Result<Subscriber, Rejection> {
         let mut from = if self.options.from == Start::All { Start::All } else { self.start() };
-        let mut qos = self.options.qos.clone();
-        if self.has_short_leases(client)
-            && qos.value(QosKey::ACK_WAIT)
-                == BridgeSpec::default().proxy_qos().value(QosKey::ACK_WAIT)
-        {
-            qos.apply(&[(QosKey::ACK_WAIT, Some(SHORT_LEASE_MS))]);
-        }
         loop {
-            let options = SubscribeOptions { from, qos: qos.clone(), ..self.options.clone() };
-            let subscriber = client.subscribe(self.leg.source().clone(), options).await;
-            let subscriber =
-                subscriber.map_err(|rejection| explain(rejection, self.leg.way, &self.options))?;
+            let options = SubscribeOptions { from, ..self.options.clone() };
+            let subscriber = client.subscribe(self.leg.source().clone(), options).await?;
             self.bind(subscriber.proxy().ok_or_else(|| self.gone())?).await?;
             // A reconnecting client repeats its subscription and may thereby create the next proxy,
             // so the subscription must have the start position for that one.
@@ -53,12 +36,6 @@ impl<C: Cluster> SourceProxy<C> {
             }
             subscriber.leave().await;
         }
-    }
-
-    /// Whether the source is a peer that replaces a silent holder only when a lease ends.
-    pub fn has_short_leases(&self, client: &Client) -> bool {
-        let is_older = client.server().is_some_and(|server| server.newest < BRIDGE_UPDATES_SINCE);
-        is_older && self.leg.way == Direction::Import
     }
 
     /// The source channel in `cluster`, as the default `source` of its events names it.
@@ -107,10 +84,7 @@ impl<C: Cluster> SourceProxy<C> {
     pub fn is_unbound(&self, proxy: ProxyId) -> bool {
         match self.cluster.read(|machine| self.binding(machine).map(|at| (at.peer, at.proxy))) {
             Some(known) => known != (self.peer, Some(proxy)),
-            None => {
-                self.leg.way == Direction::Import
-                    && self.cluster.common_version() >= IMPORT_BINDINGS_SINCE
-            }
+            None => self.leg.way == Direction::Import,
         }
     }
 
@@ -148,38 +122,5 @@ impl<C: Cluster> SourceProxy<C> {
 
     fn binding<'f>(&self, machine: &'f Machine) -> Option<&'f ImportBinding> {
         machine.bridges().find(|bridge| bridge.id() == self.bridge)?.import_binding(&self.leg)
-    }
-}
-
-/// Says which cluster is too old for an import's property or filter. The leg does not run without it.
-fn explain(mut rejection: Rejection, way: Direction, options: &SubscribeOptions) -> Rejection {
-    let property = options.qos.newest_property().map(|(_, name)| name);
-    let property = property.filter(|name| rejection.message.contains(*name));
-    if rejection.code == Code::VersionMismatch
-        && way == Direction::Import
-        && let Some(what) = property.or_else(|| options.types.filter().map(|_| "filter"))
-    {
-        rejection.message = format!(
-            "the other cluster cannot apply this import's {what}: {}; upgrade its nodes, or \
-             define the bridge without the {what}",
-            rejection.message
-        );
-    }
-    rejection
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_refused_property_of_an_import_is_not_blamed_on_a_filter() {
-        for mut options in [SubscribeOptions::default(), SubscribeOptions::default().filter("a")] {
-            options.qos.apply(&[(QosKey::RATE_LIMIT_PERIOD, Some(60_000))]);
-            let refusal = Rejection::new(Code::VersionMismatch, "rate_limit_period needs 16");
-            let text = explain(refusal, Direction::Import, &options).message;
-            assert!(text.contains("import's rate_limit_period"), "{text}");
-            assert!(text.contains("upgrade") && !text.contains("filter"), "{text}");
-        }
     }
 }

@@ -4,7 +4,6 @@
 mod filters;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -24,7 +23,7 @@ use crate::types::{
     LaneId, Leg, Name, NodeId, Outcome, ProxyId, Qos, QosKey, Rejection, Route, Start,
     Subscription, Tenure, Timestamp, Value, limits,
 };
-use crate::wire::{Greeting, Hello, Welcome, newest_version};
+use crate::wire::{Greeting, Hello, PROTOCOL_VERSION, Welcome};
 
 /// Long enough that only a test that fails waits so long.
 const SOON: Duration = Duration::from_secs(20);
@@ -37,8 +36,6 @@ struct TestCluster {
     delivery: delivery::Handle,
     suppliers: session::Suppliers,
     event_bytes_max: u32,
-    /// The newest protocol version that it speaks on new connections.
-    version_max: Arc<AtomicU16>,
     stopping: Watch<bool>,
 }
 
@@ -53,9 +50,7 @@ impl TestCluster {
         let delivery = delivery::start(facts.clone(), facts.time());
         let (stop, stopping) = watch(false);
         let (id, suppliers) = (ClusterId(id), session::Suppliers::default());
-        let version_max = Arc::new(AtomicU16::new(newest_version()));
-        let cluster =
-            TestCluster { id, facts, delivery, suppliers, event_bytes_max, version_max, stopping };
+        let cluster = TestCluster { id, facts, delivery, suppliers, event_bytes_max, stopping };
         let mut listener = net.host(name).listen(&format!("{name}:1")).await.unwrap();
         let host = cluster.clone();
         tokio::spawn(async move {
@@ -69,8 +64,7 @@ impl TestCluster {
     async fn serve(self, stream: MemStream) {
         let (mut reader, mut writer) = split(stream, limits::FRAME_BYTES_MAX);
         let Ok(Some(frame)) = reader.read().await else { return };
-        let mut hello = Hello::decode(frame.kind, frame.body).unwrap();
-        hello.version_max = hello.version_max.min(self.version_max.load(Ordering::Relaxed));
+        let hello = Hello::decode(frame.kind, frame.body).unwrap();
         let wrong = hello.cluster.is_some_and(|cluster| cluster != self.id);
         let greeting = match wrong {
             true => Greeting::Refused(Rejection::new(Code::WrongCluster, "another cluster")),
@@ -82,7 +76,7 @@ impl TestCluster {
                 leader: true,
                 event_bytes_max: self.event_bytes_max,
                 lane_in_flight_max: 8192,
-                newest: newest_version(),
+                newest: PROTOCOL_VERSION,
             }),
         };
         let _ = writer.write([greeting.encode().into()]).await;
@@ -127,20 +121,14 @@ struct Rig {
 
 impl Rig {
     async fn new(event_bytes_max: u32, ways: &[Direction]) -> Rig {
-        Rig::selecting(event_bytes_max, ways, Subscription::default(), newest_version()).await
+        Rig::selecting(event_bytes_max, ways, Subscription::default()).await
     }
 
-    /// The legs select `types`, and the peer speaks at most `peer_version`.
-    async fn selecting(
-        event_bytes_max: u32,
-        ways: &[Direction],
-        types: Subscription,
-        peer_version: u16,
-    ) -> Rig {
+    /// The legs select `types`.
+    async fn selecting(event_bytes_max: u32, ways: &[Direction], types: Subscription) -> Rig {
         let net = MemNet::new("bridge");
         let (here, stop_here) = TestCluster::start(&net, "here", 1, 1 << 20).await;
         let (there, stop_there) = TestCluster::start(&net, "there", 2, event_bytes_max).await;
-        there.version_max.store(peer_version, Ordering::Relaxed);
         let env = TokioRuntime::new();
         let channel = Name::default_channel();
         let leg = |way: &Direction| Leg {
@@ -157,7 +145,7 @@ impl Rig {
             net: net.clone(),
             env: env.clone(),
             local_net: net.clone(),
-            version_max: crate::wire::PROTOCOL_VERSION,
+            version_max: PROTOCOL_VERSION,
             cluster: here.facts.clone(),
             cluster_id: here.id,
             local: Options::new(["here:1"]),
@@ -340,7 +328,6 @@ fn transform(way: Direction, known_as: Option<&str>) -> Transform {
         hops_max: limits::HOPS_MAX,
         origin: None,
         event_bytes_max: 200,
-        dated: true,
         priorities: [(5, -1)].into(),
     }
 }
@@ -446,12 +433,6 @@ fn an_event_keeps_its_first_place_and_no_key_of_its_supplier() {
     ] {
         let event = Event { route, ..Event::of_body("x") };
         assert_eq!(judge(&transform, &event).0, Some((7, Timestamp(7), first)));
-        let before = Transform { dated: false, ..transform.clone() };
-        assert_eq!(
-            judge(&before, &event).0,
-            Some((7, Timestamp(0), None)),
-            "version 10 knows neither"
-        );
     }
 
     // A deduplication key applies only in the cluster of publication; keys set by earlier bridges

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::client::Delivery;
 use crate::core::filter::Origin;
 use crate::core::machine::has_passed;
-use crate::types::{ClusterId, Direction, EventBytes, Name, ProxyId, Recipients, Route, Timestamp};
+use crate::types::{ClusterId, Direction, EventBytes, Name, ProxyId, Recipients, Route};
 
 /// The forwarding rules of one leg.
 #[derive(Debug, Clone)]
@@ -24,9 +24,6 @@ pub struct Transform {
     pub origin: Option<Origin>,
     /// The largest event that the destination accepts.
     pub event_bytes_max: usize,
-    /// Whether the destination's protocol version has an event's acceptance time and first
-    /// position.
-    pub dated: bool,
     /// Maps priorities at the source to priorities at the destination.
     pub priorities: BTreeMap<i16, i16>,
 }
@@ -64,8 +61,7 @@ impl Transform {
             return Decision::TooFar;
         }
         path.push(self.source);
-        let (seq, floor) = (delivery.seq, delivery.settled_below);
-        let accepted = if self.dated { delivery.accepted } else { Timestamp(0) };
+        let (seq, floor, accepted) = (delivery.seq, delivery.settled_below, delivery.accepted);
         let route = Route { path, proxy, seq, floor, accepted, first };
         let mut routed = event.routed(&route);
         if is_first_hop {

@@ -202,8 +202,8 @@ impl Account {
             silence_timeout: Duration::from_secs(6),
             ..client::Options::new([ADDRESS]).name(self.name).token(self.token())
         };
-        let (network, version_max) = (self.network.clone(), self.options.version_max);
-        Client::connect_at_most(network, TokioRuntime::new(), options, version_max).await
+        let options = options.of_node(self.options.version_max);
+        Client::connect_with(self.network.clone(), TokioRuntime::new(), options).await
     }
 
     /// A client for a change that the node makes by itself, whatever the account's rights are.

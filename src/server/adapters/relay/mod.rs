@@ -16,7 +16,7 @@ use crate::support::env::{Runtime, Watch};
 use crate::support::log::debug;
 use crate::transport::{ByteStream, Net, Reader, Writer, exchange};
 use crate::types::{ClusterId, Code, NodeId, Rejection, TokenDigest, limits};
-use crate::wire::{ClientOrigin, Greeting, Hangup, Hello, Payload, RECORDED_LEASES_SINCE, Service};
+use crate::wire::{ClientOrigin, Greeting, Hangup, Hello, Payload, Service};
 use aqueduct_client::unstable::debug_without_token;
 use aqueduct_client::unstable::splice_with_last;
 
@@ -80,12 +80,10 @@ impl<N: Net> Relay<N> {
         };
         let carried = async {
             writer.write([welcome.encode().into()]).await.ok()?;
-            let is_known =
-                matches!(&welcome, Greeting::Welcome(w) if w.version >= RECORDED_LEASES_SINCE);
-            let hangup = is_known.then(|| Hangup::default().encode().into());
+            let hangup = Hangup::default().encode().into();
             let patience =
                 async { env.sleep(Duration::from_millis(limits::SESSION_FAREWELL_MS)).await };
-            Some(splice_with_last((reader, writer), upstream, hangup, patience).await)
+            Some(splice_with_last((reader, writer), upstream, Some(hangup), patience).await)
         };
         tokio::select! { biased;
             _ = leadership.wait_for(has_moved) => debug!(%leader, client = hello.name, "the leader changed under a relay"),
@@ -123,11 +121,9 @@ impl<N: Net> Relay<N> {
         client: &Hello,
         origin: Option<&ClientOrigin>,
     ) -> Result<(Greeting, (Reader<N::Stream>, Writer<N::Stream>)), Rejection> {
-        // The relay parses nothing, so client and leader may agree on any version. A client with
-        // a token of its own is the exception: an older leader would treat it as an unrestricted client.
-        let is_member = client.member.is_some();
+        // The relay parses nothing, so client and leader may agree on any version.
         let hello = Hello {
-            version_min: if is_member { client.version() } else { client.version_min },
+            version_min: client.version_min,
             version_max: client.version(),
             service: Service::RelayData,
             cluster: Some(self.cluster),
@@ -136,12 +132,12 @@ impl<N: Net> Relay<N> {
             token: self.token.clone(),
             name: client.name.clone(),
             member: client.member,
+            origin: origin.cloned(),
             leader_only: false,
         };
         let failed = |why: String| no_leader(format!("{leader} cannot be reached: {why}"));
         let stream = self.net.dial(&leader.peer_addr).await.map_err(|e| failed(e.to_string()))?;
-        let hello = hello.encode_with_origin(origin);
-        let answer = exchange(stream, hello.into(), limits::HANDSHAKE_BYTES_MAX).await;
+        let answer = exchange(stream, hello.encode().into(), limits::HANDSHAKE_BYTES_MAX).await;
         let (frame, reader, writer) = answer.map_err(|e| failed(e.to_string()))?;
         match Greeting::decode(frame.kind, frame.body).map_err(|e| failed(e.to_string()))? {
             // The leader has only the digest, which does not tell whose token it was meant to be.

@@ -141,7 +141,7 @@ macro_rules! needs {
         $(#[$doc:meta])*
         $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
             -> $value:ty = $variant:ident
-        { kind: $kind:expr, on: $on:expr, since: $since:expr, needs: $needs:expr }
+        { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr }
     )*) => {
         impl<'a> Need<'a> {
             /// The need of an admin request, from the table of operations.

@@ -2,13 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use aqueduct_client::unstable::dial_admin_with;
 use futures::future::join_all;
 use tarpc::client::RpcError;
 use tarpc::context::Context;
 
 use super::context::AdminContext;
-use crate::client::admin::DialError;
+use crate::client::admin::{DialError, dial_admin};
 use crate::core::access::{Client, Principal, unknown_user};
 use crate::core::consensus::{Member, MemberInfo};
 use crate::transport::Net;
@@ -45,10 +44,6 @@ impl<N: Net> AdminContext<N> {
     ) -> Result<AdminServiceResponse, Rejection> {
         let client = Some(client).filter(|client| client.principal != Principal::Node);
         let (service, version) = self.dial(leader, client).await?;
-        if client.is_some_and(|client| matches!(client.principal, Principal::User(_))) {
-            // An older leader would execute the request without knowing whose it is.
-            AdminServiceRequest::Whoami {}.check_version("the leader", version)?;
-        }
         request.check_version(&format!("the leader, node {},", leader.id), version)?;
         // A leader that hangs never answers, and a read can be repeated at its successor.
         let is_read = request.is_read();
@@ -80,12 +75,11 @@ impl<N: Net> AdminContext<N> {
             incarnation: options.incarnation,
             token: options.replica.token(),
             member: client.and_then(|client| client.token),
+            origin: client.map(|client| ClientOrigin::new(&client.addr, &client.adapter)),
             ..Hello::new(Service::RelayAdmin, format!("node {}", options.replica.me()))
         };
-        let origin = client.map(|client| ClientOrigin::new(&client.addr, &client.adapter));
-        let hello = hello.encode_with_origin(origin.as_ref());
         let wait = options.replica.time_to_ask(member.id, DIAL_WAIT);
-        let dialled = dial_admin_with(&options.net, &member.peer_addr, hello, wait).await;
+        let dialled = dial_admin(&options.net, &member.peer_addr, &hello, wait).await;
         let (service, welcome) = dialled.map_err(|error| match error {
             DialError::Refused { rejection, .. } if rejection.code == Code::UnknownCluster => {
                 match client.map(|client| &client.principal) {

@@ -7,8 +7,8 @@ use crate::types::{Code, Rejection, Seq};
 
 impl Consumer {
     /// Stops taking events. Returns true while the consumer must stay attached, because a detach would
-    /// end the leases that guards cover. Meanwhile it releases what arrives, if the server `can_release`.
-    pub(in crate::client) fn drain(&mut self, can_release: bool, batch: &mut u64) -> bool {
+    /// end the leases that guards cover. Meanwhile it releases what arrives.
+    pub(in crate::client) fn drain(&mut self, batch: &mut u64) -> bool {
         self.is_draining = self.renewals.has_guards()
             && self.options.name.is_some()
             && self.failed.is_none()
@@ -16,7 +16,7 @@ impl Consumer {
         if self.is_draining {
             self.fetch = None;
         }
-        if self.is_draining && can_release && !self.received.is_empty() {
+        if self.is_draining && !self.received.is_empty() {
             let unwanted: Vec<Seq> = self.received.drain(..).map(|delivery| delivery.seq).collect();
             self.stale.clear();
             self.release(&unwanted, batch);

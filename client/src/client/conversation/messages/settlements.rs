@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use super::no_lease_terms;
 use crate::client::conversation::{Conversation, RequestPurpose};
 use crate::types::{ProxyId, limits};
 use crate::wire::{
-    ClientMessage, LEASES_SINCE, LeaseRule, Payload, PullNamed, RECORDED_LEASES_SINCE,
-    SettleAndPull, SettleDelivery, SettleReported, TouchDelivery,
+    ClientMessage, LeaseRule, Payload, PullNamed, SettleAndPull, SettleDelivery, SettleReported,
+    TouchDelivery,
 };
 
 /// No settlement is added to a message of this size, which leaves room for the largest one.
@@ -20,7 +19,7 @@ impl Conversation {
         let proxy = first.settle.proxy;
         let pulls = self.joining_pulls(proxy, now);
         if pulls.is_empty() {
-            return Some(plainest_form(first, self.version));
+            return Some(plainest_form(first));
         }
         let mut bytes = encoded_bytes(&first);
         let mut settlements = vec![first];
@@ -36,20 +35,13 @@ impl Conversation {
 
     /// The next batch of verdicts, for this proxy or for any. It counts as sent.
     fn next_settlement(&mut self, proxy: Option<ProxyId>, now: Duration) -> Option<SettleReported> {
-        let version = self.version;
         let consumers = self.consumers.iter_mut().map(|(key, c)| (*key, &mut c.settling));
         let mut all = consumers.chain(self.tokens.iter_mut().map(|(key, s)| (*key, s)));
         all.find_map(|(key, settling)| {
             if proxy.is_some() && settling.proxy() != proxy {
                 return None;
             }
-            if settling.length_ms.is_some() && version < RECORDED_LEASES_SINCE {
-                settling.give_up(&no_lease_terms(version));
-                self.news.insert(key);
-            }
-            let mut settle = settling.say(now, &mut self.last_batch)?;
-            // The verdict may have been given while a newer node led.
-            settle.nacks.iter_mut().for_each(|nack| nack.limit_to(version, settling.lease));
+            let settle = settling.say(now, &mut self.last_batch)?;
             if settling.is_idle() {
                 // Touches are done with once they are sent.
                 self.news.insert(key);
@@ -68,7 +60,7 @@ impl Conversation {
     /// The due pulls that go in one message with the verdicts for `proxy`. They count as sent.
     fn joining_pulls(&mut self, proxy: ProxyId, now: Duration) -> Vec<PullNamed> {
         let mut pulls = Vec::new();
-        while self.version >= SettleAndPull::SINCE && pulls.len() < SettleAndPull::PARTS_MAX {
+        while pulls.len() < SettleAndPull::PARTS_MAX {
             let request = self.last_request.wrapping_add(1);
             let due = (self.consumers.iter_mut())
                 .filter(|(_, consumer)| consumer.joins_verdicts && consumer.proxy() == Some(proxy))
@@ -88,16 +80,16 @@ fn encoded_bytes(settlement: &SettleReported) -> usize {
     settlement.encode_body().iter().map(bytes::Bytes::len).sum()
 }
 
-/// The shortest message that says as much of a settlement as a server of `version` takes.
-fn plainest_form(reported: SettleReported, version: u16) -> ClientMessage {
+/// The shortest message that says all of a settlement.
+fn plainest_form(reported: SettleReported) -> ClientMessage {
     let has_report = reported.worker.is_some()
         || !reported.reasons.is_empty()
         || reported.rule != LeaseRule::Native;
-    if has_report && version >= SettleReported::SINCE {
+    if has_report {
         return reported.into();
     }
     let SettleReported { settle, lease, length_ms, .. } = reported;
-    let Some(lease) = lease.filter(|_| version >= LEASES_SINCE) else { return settle.into() };
+    let Some(lease) = lease else { return settle.into() };
     let delivery = SettleDelivery { lease, settle };
     match length_ms {
         Some(length_ms) => TouchDelivery::new(delivery, length_ms).into(),

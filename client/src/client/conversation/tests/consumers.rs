@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::types::{Lease, ProxyId, Tenure, Timestamp, limits};
-use crate::wire::LEASES_SINCE;
 
 #[test]
 fn an_ephemeral_consumer_resumes_and_hears_of_gaps() {
@@ -262,7 +261,7 @@ fn deliveries_say_how_far_the_proxy_is() {
     assert!(c.attached(&attached()));
     told(&mut c, 3);
     assert_eq!([came(&mut c), came(&mut c)], [(3, 9); 2]);
-    // An older server says nothing.
+    // What the last connection has said does not hold on the next.
     c.disconnected();
     c.attach(Duration::ZERO).unwrap();
     assert!(c.attached(&attached()));
@@ -390,24 +389,21 @@ fn a_nack_is_not_sent_again_once_its_event_has_come_again() {
 }
 
 #[test]
-fn a_delivery_is_named_where_that_counts_and_is_understood() {
+fn a_delivery_is_named_where_that_counts() {
     let lease = Some(Lease { tenure: Tenure(1), delivery: 2 });
     let nack = Verdict::Nack { delay_ms: 0 };
-    for (version, lease, verdict, is_named) in [
-        (LEASES_SINCE, lease, nack.clone(), true),
-        (LEASES_SINCE - 1, lease, nack.clone(), false),
-        (LEASES_SINCE, None, nack, false),
-        (LEASES_SINCE, lease, Verdict::Ack, true),
-    ] {
+    for (lease, verdict, is_named) in
+        [(lease, nack.clone(), true), (None, nack, false), (lease, Verdict::Ack, true)]
+    {
         let mut world = World::new(1);
         assert!(matches!(world.conversation.step(world.now), Step::Dial(..)));
-        world.conversation.connected("a:1", Welcome { version, ..welcome() }, world.now);
+        world.conversation.connected("a:1", welcome(), world.now);
         let token = DeliveryToken { proxy: ProxyId(1), seq: 4, lease, fencing: 0 };
         world.conversation.settle_elsewhere(token, verdict.clone());
         let settle = match world.conversation.transmit(world.now) {
             Some(ClientMessage::SettleDelivery(one)) if is_named => one.settle,
             Some(ClientMessage::Settle(settle)) if !is_named => settle,
-            other => panic!("{version}, {verdict:?}: {other:?}"),
+            other => panic!("{verdict:?}: {other:?}"),
         };
         assert_eq!(settle.proxy, ProxyId(1));
     }

@@ -2,10 +2,10 @@
 
 use super::consumers::{attached, delivery};
 use super::*;
-use crate::types::{FilterError, FilterErrors, OnFilterError, ProxyId, QosKey, Rejection};
+use crate::types::{FilterError, FilterErrors, ProxyId, Rejection};
 use crate::wire::{
-    AckRun, Attach, AttachTarget, Attached, Closed, Deliver, FILTERS_SINCE, Failed, FilterFailed,
-    LaneOpened, Moved, PublishAck, PullDone, SettleConfirmed,
+    AckRun, Attach, AttachTarget, Attached, Closed, Deliver, Failed, FilterFailed, LaneOpened,
+    Moved, PublishAck, PullDone, SettleConfirmed,
 };
 
 const NOW: Duration = Duration::ZERO;
@@ -17,9 +17,9 @@ struct Scene {
 }
 
 impl Scene {
-    fn new(version: u16, subscribe: SubscribeOptions, mode: Mode) -> Scene {
+    fn new(subscribe: SubscribeOptions, mode: Mode) -> Scene {
         let mut conversation = Conversation::new(options(), 1, NOW);
-        conversation.connected("a:1", Welcome { version, ..welcome() }, NOW);
+        conversation.connected("a:1", welcome(), NOW);
         let key = conversation.subscribe(Name::default_channel(), subscribe, mode, NOW);
         Scene { conversation, key }
     }
@@ -27,7 +27,7 @@ impl Scene {
     /// A durable consumer of proxy 1 that has taken events 1 and 2, and has 3 in its buffer.
     fn working(mode: Mode) -> Scene {
         let options = SubscribeOptions { credit_events: 4, ..SubscribeOptions::durable(name("w")) };
-        let mut scene = Scene::new(FILTERS_SINCE, options, mode);
+        let mut scene = Scene::new(options, mode);
         scene.attach(Some(1));
         scene.deliver(&[1, 2, 3]);
         scene.consumer().take(2);
@@ -106,20 +106,8 @@ fn filter_of(attach: &Attach) -> Option<&str> {
 }
 
 #[test]
-fn an_old_server_is_sent_no_filter_and_no_new_property() {
-    let mut with_property = SubscribeOptions::durable(name("w"));
-    with_property.qos.apply(&[OnFilterError::Deliver.setting()]);
-    for options in [SubscribeOptions::default().filter("a = 1"), with_property] {
-        let mut scene = Scene::new(FILTERS_SINCE - 1, options, Mode::Push);
-        assert_eq!(scene.said(), []);
-        assert!(scene.conversation.news().contains(&scene.key));
-        assert_eq!(scene.consumer().failed().unwrap().code, Code::VersionMismatch);
-    }
-}
-
-#[test]
 fn a_plain_subscriber_keeps_its_filter_and_adds_up_its_errors() {
-    let mut scene = Scene::new(FILTERS_SINCE, SubscribeOptions::default().filter("a"), Mode::Push);
+    let mut scene = Scene::new(SubscribeOptions::default().filter("a"), Mode::Push);
     let latest = |seq| Some(FilterError { seq, kind: "cast".into(), message: String::new() });
     for (seq, total) in [(5, 3), (9, 6)] {
         assert_eq!(filter_of(&scene.attach(None)), Some("a"));
@@ -136,7 +124,7 @@ fn a_plain_subscriber_keeps_its_filter_and_adds_up_its_errors() {
 #[test]
 fn a_running_consumer_accepts_a_changed_filter() {
     let options = SubscribeOptions::durable(name("w")).filter("a");
-    let mut scene = Scene::new(FILTERS_SINCE, options, Mode::Push);
+    let mut scene = Scene::new(options, Mode::Push);
     scene.attach(Some(1));
     scene.reconnect();
     let request = scene.asked().request;
@@ -294,14 +282,4 @@ fn many_refusals_are_attributed_exactly_and_cost_a_linear_number_of_resends() {
             assert!(sent <= 10 * COUNT, "{sent} events were sent with every {every}th refused");
         }
     }
-}
-
-#[test]
-fn a_property_that_the_server_cannot_decode_is_refused_by_name() {
-    let mut options = SubscribeOptions::durable(name("w"));
-    options.qos.apply(&[(QosKey::RATE_LIMIT_PERIOD, Some(60_000))]);
-    let mut scene = Scene::new(15, options, Mode::Push);
-    assert_eq!(scene.said(), []);
-    let error = scene.consumer().failed().unwrap().to_string();
-    assert!(error.contains("rate_limit_period from 16 on"), "{error}");
 }

@@ -100,7 +100,7 @@ fn endings_follow_the_shared_cases() {
             "give_up" => Err(JobError::give_up("it cannot succeed")),
             other => panic!("unknown ending {other}"),
         };
-        let verdict = limits(&case).verdict(1, outcome, interruption(&case["interruption"]));
+        let verdict = limits(&case).verdict(outcome, interruption(&case["interruption"]));
         let verdict = verdict.map(|ending| match ending {
             Ending::Ack => "ack",
             Ending::Release => "release",

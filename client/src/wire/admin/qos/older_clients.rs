@@ -1,42 +1,14 @@
-//! Answers for an older client, which would fail to parse the name of a newer QoS property or of the
-//! channel `@system`.
+//! Answers for an older client, which would fail to parse the name of a newer QoS property.
 
 use crate::types::Qos;
 use crate::wire::PROTOCOL_VERSION;
-use crate::wire::admin::{
-    AdminServiceResponse as Response, BridgeReport, ChannelReport, SYSTEM_SINCE,
-};
+use crate::wire::admin::{AdminServiceResponse as Response, ChannelReport};
 
 impl Response {
-    /// Removes the QoS properties and channel names that a client of protocol `version` does not know.
+    /// Removes the QoS properties that a client of protocol `version` does not know.
     pub(crate) fn retain_known_properties(&mut self, version: u16) {
         if version < PROTOCOL_VERSION {
             self.visit_qos(&mut |qos| qos.retain_known(version));
-        }
-        if version < SYSTEM_SINCE {
-            self.remove_system();
-        }
-    }
-
-    /// Removes the legs of bridges and the patterns of member clusters that name `@system`.
-    fn remove_system(&mut self) {
-        let bridges: &mut [BridgeReport] = match self {
-            Response::Status(Ok(answer)) => &mut answer.value.bridges,
-            Response::Bridges(Ok(answer)) => &mut answer.value.bridges,
-            Response::ChangeBridge(Ok(answer)) => std::slice::from_mut(&mut answer.value),
-            // A standby has the exports of its primary.
-            Response::DefineBridge(Ok(answer)) => std::slice::from_mut(&mut answer.value),
-            Response::Clusters(Ok(answer)) | Response::ChangeClusters(Ok(answer)) => {
-                for member in &mut answer.value.clusters {
-                    member.publish.remove_system();
-                    member.consume.remove_system();
-                }
-                return;
-            }
-            _ => return,
-        };
-        for bridge in bridges {
-            bridge.legs.retain(|leg| !leg.local.is_system() && !leg.remote.is_system());
         }
     }
 

@@ -1,4 +1,4 @@
-//! This transport against itself, and against tarpc's own, which older builds use.
+//! This transport against itself, and against tarpc's own, which knows no pages.
 
 use serde_json::{Value, json};
 use tarpc::context;
@@ -75,7 +75,7 @@ fn patient() -> context::Context {
 }
 
 #[tokio::test]
-async fn old_and_new_ends_exchange_short_and_long_answers() {
+async fn ends_with_and_without_pages_exchange_short_and_long_answers() {
     for (client_pages, server_pages) in [(true, true), (true, false), (false, true)] {
         for bytes in [10, 2 * limits::ADMIN_PAGE_BYTES] {
             let client = connect(client_pages, server_pages, bytes);
@@ -95,7 +95,7 @@ async fn an_answer_larger_than_a_frame_arrives_in_pages() {
 }
 
 #[tokio::test]
-async fn an_old_client_is_told_that_an_answer_is_too_large() {
+async fn a_client_without_pages_is_told_that_an_answer_is_too_large() {
     let client = connect(false, true, limits::ADMIN_BYTES_MAX);
     let listing = client.clusters(patient()).await.unwrap().map(drop).unwrap_err();
     assert_eq!(listing.code, Code::VersionMismatch);

@@ -3,11 +3,10 @@
 use super::*;
 use crate::core::delivery::testing::default_channel;
 use crate::types::Side;
-use crate::wire::FILTERS_SINCE;
 
-async fn filtered(way: Direction, peer_version: u16) -> Rig {
+async fn filtered(way: Direction) -> Rig {
     let types = Subscription::default().with_filter(Some("data.n > 0"));
-    Rig::selecting(1 << 20, &[way], types, peer_version).await
+    Rig::selecting(1 << 20, &[way], types).await
 }
 
 /// Publishes `{"n": N}` for each number at the cluster `address`.
@@ -31,7 +30,7 @@ async fn drained(source: &TestCluster) {
 #[tokio::test]
 async fn a_filter_applies_at_the_source_and_a_change_to_it_outlasts_a_restart() {
     for way in [Direction::Export, Direction::Import] {
-        let rig = filtered(way, FILTERS_SINCE).await;
+        let rig = filtered(way).await;
         let (source, address, destination) = match way {
             Direction::Export => (&rig.here, "here:1", &rig.there),
             Direction::Import => (&rig.there, "there:1", &rig.here),
@@ -54,21 +53,6 @@ async fn a_filter_applies_at_the_source_and_a_change_to_it_outlasts_a_restart() 
         drained(source).await;
         assert_eq!(destination.facts.read(accepted), 5, "{way}");
     }
-}
-
-#[tokio::test]
-async fn only_an_import_needs_a_peer_that_has_filters() {
-    let rig = filtered(Direction::Export, FILTERS_SINCE - 1).await;
-    publish(&rig, "here:1", &[-1, 1]).await;
-    drained(&rig.here).await;
-    assert_eq!(rig.there.facts.read(accepted), 1);
-
-    let rig = filtered(Direction::Import, FILTERS_SINCE - 1).await;
-    until("it is blocked", || rig.state() == Some(BridgeState::Blocked)).await;
-    let bridge = rig.here.facts.read(|facts| facts.bridges().next().unwrap().id());
-    let error = rig.home.handle.board.progress(bridge).unwrap().last_error.unwrap();
-    assert!(error.contains("the other cluster cannot apply this import's filter"), "{error}");
-    assert_eq!(rig.there.facts.read(|facts| facts.all_proxies().count()), 0);
 }
 
 #[tokio::test]
