@@ -113,16 +113,8 @@ async fn a_bridge_runs_over_each_adapter() {
 }
 
 #[tokio::test]
-async fn a_bridge_needs_protocol_13_for_a_scheme_and_rpc_needs_no_certificate() {
-    let cluster = cluster(1, &["--protocol-version-max", "12", "--rpc", "127.0.0.1:0"]).await;
-    let own = &cluster.local.servers()[0];
-    for scheme in ["quic", "rpc", "rpc+tls", "tls"] {
-        let to = format!("{scheme}://{own}");
-        let refused =
-            cluster.run(&["bridge", "add", "b", "--to", &to, "--export", "default"]).await;
-        assert_eq!(refused.status.code(), Some(3), "{}", both(&refused));
-        assert!(both(&refused).contains("13"), "{}", both(&refused));
-    }
+async fn rpc_needs_no_certificate() {
+    let cluster = cluster(1, &["--rpc", "127.0.0.1:0"]).await;
     let rpc = &cluster.local.rpc_servers()[0];
     let acks = succeed(command(rpc, &["pub", "default", "plain", "-o", "jsonl"])).await;
     assert_eq!(acks[0]["seq"], 1);

@@ -221,7 +221,7 @@ async fn filters_and_their_errors_are_shown() {
 
 #[tokio::test]
 async fn reports_work_on_a_cluster_without_filters() {
-    let cluster = cluster(1, &["--protocol-version-max", "12"]).await;
+    let cluster = cluster(1, &[]).await;
     cluster.lines(&["proxy", "create", "default", "billing"]).await;
     for args in ["proxy ls default", "admin ls default", "channel show default", "bridge ls"] {
         cluster.lines(&split(args)).await;

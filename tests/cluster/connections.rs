@@ -165,15 +165,16 @@ async fn a_closed_client_hears_why_and_gets_its_events_again() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_down_or_too_old_is_named_and_its_old_ids_stay_unknown() {
+async fn a_node_that_is_down_is_named_and_its_old_ids_stay_unknown() {
     let mut cluster = cluster(3, &[]).await;
     let [leader, follower, _] = roles(&cluster).await;
     let operator = admin(&cluster, leader, "", "operator");
-    let is_missing = |list: &ConnectionList, why: &str| matches!(&list.unanswered[..], [one] if one.node.0 == follower && one.reason.contains(why));
+    let is_missing =
+        |list: &ConnectionList| matches!(&list.unanswered[..], [one] if one.node.0 == follower);
     let mut ids = Vec::new();
     for _ in 0..2 {
         cluster.local.node(follower).unwrap().kill().await.unwrap();
-        list(&operator, |list| is_missing(list, "")).await;
+        list(&operator, is_missing).await;
         cluster.restart(follower).await;
         let script = admin(&cluster, follower, "", "script");
         ids.push(
@@ -183,12 +184,6 @@ async fn a_node_that_is_down_or_too_old_is_named_and_its_old_ids_stay_unknown() 
     let incarnation = |id: &str| id.rsplit_once('-').unwrap().0.to_string();
     assert_ne!(incarnation(&ids[0]), incarnation(&ids[1]));
     assert_eq!(refusal_to_close(&operator, &ids[0]).await.code, Code::BadRequest);
-
-    let node = cluster.local.node(follower).unwrap();
-    node.kill().await.unwrap();
-    node.extra.extend(["--protocol-version-max".into(), "12".into()]);
-    cluster.restart(follower).await;
-    list(&operator, |list| is_missing(list, "needs protocol version 13")).await;
 }
 
 #[tokio::test]

@@ -85,13 +85,3 @@ async fn more_ids_survive_a_failover_and_a_lower_limit_frees_them() {
     assert_eq!(repeats(&first_node(&cluster), 24_900..25_000).await, 100);
     cluster.audit().await;
 }
-
-#[tokio::test]
-async fn the_limit_cannot_be_set_while_a_member_speaks_protocol_12() {
-    let cluster = cluster(1, &["--protocol-version-max", "12"]).await;
-    let (_, error) = cluster.failure(&["qos", "set", "default", "dedup_ids=20000"]).await;
-    assert_eq!(error["code"], "version_mismatch", "{error:#}");
-    assert_eq!(repeats(&first_node(&cluster), 0..3).await, 0);
-    assert_eq!(repeats(&first_node(&cluster), 0..3).await, 3);
-    cluster.lines(&["channel", "show", "default"]).await;
-}

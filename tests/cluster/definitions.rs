@@ -153,33 +153,29 @@ async fn every_kind_is_created_changed_and_removed_as_its_export_shows() {
 }
 
 #[tokio::test]
-async fn apply_warns_of_a_property_without_effect_and_prunes_a_proxy_also_in_an_older_cluster() {
-    for settings in ["", "protocol_version_max = 15\n"] {
-        let cluster = secured_cluster(1, settings).await;
-        let path = cluster.path("w.toml").display().to_string();
-        // A slow lookup gives no warning, so it gets further chances.
-        for weight in 2.. {
-            let text = format!("channels.default.proxies.w.qos.scheduling_weight = {weight}");
-            write(&cluster, "w.toml", &text);
-            let said = both(&cluster.run(&["apply", &path]).await);
-            if said.contains("scheduling_weight has no effect") {
-                break;
-            }
-            assert!(weight < 10, "{said}");
+async fn apply_warns_of_a_property_without_effect_and_prunes_a_proxy() {
+    let cluster = secured_cluster(1, "").await;
+    let path = cluster.path("w.toml").display().to_string();
+    // A slow lookup gives no warning, so it gets further chances.
+    for weight in 2.. {
+        let text = format!("channels.default.proxies.w.qos.scheduling_weight = {weight}");
+        write(&cluster, "w.toml", &text);
+        let said = both(&cluster.run(&["apply", &path]).await);
+        if said.contains("scheduling_weight has no effect") {
+            break;
         }
-        run(&cluster, "apply - --prune --yes", 0).await;
-        assert_eq!(run(&cluster, "export", 0).await, "");
+        assert!(weight < 10, "{said}");
     }
+    run(&cluster, "apply - --prune --yes", 0).await;
+    assert_eq!(run(&cluster, "export", 0).await, "");
 }
 
 #[tokio::test]
-async fn a_property_that_the_cluster_lacks_is_refused_before_its_new_channel_is_made() {
+async fn a_property_of_the_newest_level_is_applied_with_its_new_channel() {
     let text = "[channels.b.proxies.w]\nqos = {max_running = 2}\n";
-    for (settings, code) in [("protocol_version_max = 17\n", 3), ("", 0)] {
-        let cluster = secured_cluster(1, settings).await;
-        write(&cluster, "b.toml", text);
-        run(&cluster, "apply b.toml --dry-run", code).await;
-        run(&cluster, "apply b.toml", code).await;
-        run(&cluster, "channel show b", code).await;
-    }
+    let cluster = secured_cluster(1, "").await;
+    write(&cluster, "b.toml", text);
+    run(&cluster, "apply b.toml --dry-run", 0).await;
+    run(&cluster, "apply b.toml", 0).await;
+    run(&cluster, "channel show b", 0).await;
 }

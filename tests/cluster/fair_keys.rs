@@ -75,15 +75,3 @@ async fn fairness_limits_and_batches_hold_through_a_crash_of_the_leader() {
     sqs(&http, "DeleteMessage", batch[1].clone()).await;
     expect(&http, "jobs.fifo", 10, &["a1", "a3", "a4", "a5"]).await;
 }
-
-#[tokio::test]
-async fn queues_are_neither_fair_nor_batched_under_protocol_14() {
-    let cluster = cluster(1, &["--protocol-version-max", "14"]).await;
-    let http = follower(&cluster).await;
-    fill(&http, "plain").await;
-    fill(&http, "jobs.fifo").await;
-    expect(&http, "plain", 2, &["a1", "a2"]).await;
-    expect(&http, "jobs.fifo", 10, &["a1", "b1"]).await;
-    let (_, error) = cluster.failure(&["qos", "set", "plain", "fair_by_key=true"]).await;
-    assert_eq!(error["code"], "version_mismatch", "{error:#}");
-}

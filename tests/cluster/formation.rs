@@ -13,6 +13,9 @@ mod reverted;
 mod slow_names;
 
 use aqueduct::client::{AdminClient, AdminOptions};
+use aqueduct::transport::{Listener, Net, TcpNet, split};
+use aqueduct::types::{ClusterId, NodeId, limits};
+use aqueduct::wire::{Greeting, PROTOCOL_VERSION, Welcome};
 
 use self::hosts::{Host, three};
 use crate::support::{both, tls_cluster};
@@ -81,19 +84,40 @@ async fn nodes_with_the_same_list_wait_for_each_other_and_replace_their_lost_dis
     assert_kept(&hosts[0]).await;
 }
 
+/// Tells each probe that a node without data is ready to found a cluster, which it never joins.
+async fn answer_as_empty_node(mut listener: impl Listener) {
+    let welcome = Greeting::Welcome(Welcome {
+        version: PROTOCOL_VERSION,
+        cluster: ClusterId(0),
+        node: NodeId(0),
+        incarnation: 0,
+        leader: false,
+        event_bytes_max: 0,
+        lane_in_flight_max: 0,
+        newest: PROTOCOL_VERSION,
+    });
+    loop {
+        let (stream, _) = listener.accept().await.expect("accept");
+        let (mut reader, mut writer) = split(stream, limits::HANDSHAKE_BYTES_MAX);
+        if reader.read().await.is_ok() {
+            // A probe that has given up is repeated.
+            let _ = writer.write([welcome.encode().into()]).await;
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_new_cluster_takes_no_client_until_all_founders_vote() {
     let ([mut alone, mut second, _], _, _slot) = three().await;
-    // Founders join within milliseconds. A node of protocol 12 has no `@system`, and so looks like a
-    // founder that is still alone.
-    alone.start(&["--bootstrap", "--protocol-version-max", "12"]);
-    alone.ready().await;
-    alone.kill().await;
+    // Founders join within milliseconds, so the second one is imitated until the cluster is founded.
     let list = format!("{},{}", alone.peer(), second.peer());
+    let listener = TcpNet.listen(&second.peer()).await.expect("listen");
     alone.start(&["--initial-cluster", &list]);
-    alone
-        .waits(&format!("no clients until all its nodes have joined; it lacks {}", second.peer()))
-        .await;
+    let lack = format!("no clients until all its nodes have joined; it lacks {}", second.peer());
+    tokio::select! {
+        _ = alone.waits(&lack) => {}
+        () = answer_as_empty_node(listener) => unreachable!("it answers until it is dropped"),
+    }
     alone.waits("take the missing ones out of initial_cluster").await;
     for words in [&["pub", "default", "early"][..], &["channel", "create", "early"]] {
         let refused = alone.ask(&[words, &["--timeout", "1"]].concat()).await;

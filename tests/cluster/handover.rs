@@ -81,16 +81,3 @@ async fn a_starved_leader_hands_over_unless_a_setting_says_to_stay() {
     let delay = |key: &str| data[key].as_f64().expect("a number");
     assert!(delay("delay_ms") > 3.0 * delay("successor_delay_ms"), "{data}");
 }
-
-#[tokio::test]
-async fn a_member_of_an_older_version_is_no_successor_and_no_obstacle() {
-    let mut cluster = cluster(3, &[]).await;
-    let older = cluster.local.node(2).expect("three nodes");
-    older.terminate().await.expect("terminate");
-    older.extra.extend(["--protocol-version-max".into(), "12".into()]);
-    cluster.restart(2).await;
-    starve_until(&cluster, HANDED_OVER).await;
-    assert!(cluster.logs().contains("for a processor, node 3 "), "{}", cluster.logs());
-    cluster.lines(&["pub", "default", "after"]).await;
-    cluster.audit().await;
-}

@@ -289,7 +289,6 @@ async fn jobs_that_always_fail_hold_up_no_other() {
 /// command of protocol version 14.
 async fn without_the_third_node() -> (Cluster, Http) {
     let mut cluster = cluster(3, &[]).await;
-    // Unlike `pub`, this logs no command of a newer protocol.
     let http = Http::new(&cluster.local.http_addrs()[0]);
     ask(&cluster, "proxy create default w --ack-wait-ms 1h").await;
     for _ in 0..2 {
@@ -327,43 +326,4 @@ async fn a_pull_with_an_id_commits_its_lease_while_a_member_that_the_leader_has_
     ask(&cluster, "cluster transfer 2").await;
     assert_eq!(pull("second").await, 2);
     assert_eq!(pull("first").await, 1);
-}
-
-#[tokio::test]
-async fn records_of_leases_stay_current_when_a_member_with_an_older_protocol_comes_back() {
-    let (mut cluster, http) = without_the_third_node().await;
-    ask(&cluster, "cluster transfer 1").await;
-    let first = token(&cluster, "--commit-lease").await;
-    let third = cluster.local.node(3).expect("a member");
-    third.extra = vec!["--protocol-version-max".into(), "13".into()];
-    third.restart().await.expect("restart");
-    cluster.audit().await;
-    ask(&cluster, "cluster transfer 2").await;
-
-    token(&cluster, "--commit-lease").await;
-    let released = http.json("POST", SETTLE, json!({"release": [first]})).await.json(200);
-    assert_eq!(released["results"][0]["ok"], true, "{released}");
-    ask(&cluster, "cluster transfer 1").await;
-    let left = left_for_others(&cluster, "w").await;
-    assert_eq!(left.iter().map(|event| &event["seq"]).collect::<Vec<_>>(), [1]);
-}
-
-#[tokio::test]
-async fn leases_are_recorded_only_once_every_node_can_read_them() {
-    let mut cluster = cluster(2, &["--protocol-version-max", "13"]).await;
-    ask(&cluster, "proxy create default w").await;
-    ask(&cluster, "pub default --count 3").await;
-    for id in 1..=2 {
-        let said = refusal(&cluster, "pull default --name w --commit-lease").await;
-        assert!(said.contains("14") && said.contains("upgrade"), "{said}");
-        let token = token(&cluster, "").await;
-        cluster.local.node(id).expect("a member").extra.clear();
-        stop_and_start(&mut cluster, id).await;
-        ask(&cluster, "cluster transfer 1").await;
-        ask(&cluster, &format!("ack default w {token}")).await;
-        cluster.audit().await;
-    }
-    token(&cluster, "--commit-lease --lease 30m").await;
-    ask(&cluster, "cluster transfer").await;
-    assert_eq!(left_for_others(&cluster, "w").await, [] as [Value; 0]);
 }

@@ -88,28 +88,23 @@ async fn dry_runs_say_what_would_be_lost_and_change_nothing() {
 }
 
 #[tokio::test]
-async fn apply_keeps_an_exempt_backlog_and_deletes_no_history_unasked_also_on_an_older_cluster() {
-    for settings in ["", "protocol_version_max = 16\n"] {
-        let cluster = secured_cluster(1, settings).await;
-        let own = "[channels.c.proxies.p]\nqos = { max_events_per_consumer = 0 }\n";
-        let limit = "[channels.c]\nqos = { max_events_per_consumer = 2 }\n";
-        fs::write(cluster.path("plain.toml"), "[channels.c]\n[channels.c.proxies.p]\n").unwrap();
-        fs::write(cluster.path("limit.toml"), format!("{limit}{own}")).unwrap();
-        fs::write(cluster.path("short.toml"), "[channels.c]\nqos = { history_events = 1 }\n")
-            .unwrap();
-        run(&cluster, "apply plain.toml", 0).await;
-        run(&cluster, "pub c x --count 9", 0).await;
-        // Only an estimate takes each request by itself.
-        let yes = if settings.is_empty() { "" } else { " --yes" };
-        for file in ["limit.toml", "plain.toml"] {
-            run(&cluster, &format!("apply {file}{yes}"), 0).await;
-        }
-        let delivered = cluster.drain("c", "p", "1").await;
-        assert_eq!(delivered.len(), 9, "{settings}");
-        let refused = run(&cluster, "apply short.toml", 1).await;
-        assert!(refused.contains("9 events in the history of channel 'c'"), "{refused}");
-        assert_eq!(json(&cluster, "channel show c").await["retained"], 9);
+async fn apply_keeps_an_exempt_backlog_and_deletes_no_history_unasked() {
+    let cluster = secured_cluster(1, "").await;
+    let own = "[channels.c.proxies.p]\nqos = { max_events_per_consumer = 0 }\n";
+    let limit = "[channels.c]\nqos = { max_events_per_consumer = 2 }\n";
+    fs::write(cluster.path("plain.toml"), "[channels.c]\n[channels.c.proxies.p]\n").unwrap();
+    fs::write(cluster.path("limit.toml"), format!("{limit}{own}")).unwrap();
+    fs::write(cluster.path("short.toml"), "[channels.c]\nqos = { history_events = 1 }\n").unwrap();
+    run(&cluster, "apply plain.toml", 0).await;
+    run(&cluster, "pub c x --count 9", 0).await;
+    for file in ["limit.toml", "plain.toml"] {
+        run(&cluster, &format!("apply {file}"), 0).await;
     }
+    let delivered = cluster.drain("c", "p", "1").await;
+    assert_eq!(delivered.len(), 9);
+    let refused = run(&cluster, "apply short.toml", 1).await;
+    assert!(refused.contains("9 events in the history of channel 'c'"), "{refused}");
+    assert_eq!(json(&cluster, "channel show c").await["retained"], 9);
 }
 
 #[tokio::test]

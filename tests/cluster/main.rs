@@ -87,6 +87,5 @@ mod traffic;
 mod transactions;
 mod types;
 mod unknown_outcomes;
-mod upgrade;
 mod users;
 mod webhooks;

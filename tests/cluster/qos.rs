@@ -292,25 +292,6 @@ async fn on_filter_error_is_a_property_like_any_other() {
     cluster.audit().await;
 }
 
-#[tokio::test]
-async fn on_filter_error_is_refused_while_a_member_speaks_protocol_12() {
-    let cluster = cluster(1, &["--protocol-version-max", "12"]).await;
-    let set = "on_filter_error=deliver";
-    for words in [
-        &["qos", "set", "default", set][..],
-        &["channel", "create", "orders", "--qos", set],
-        &["admin", "create", "default", "eu", "--qos", set],
-        &["proxy", "create", "default", "p", "--qos", set],
-        &["pull", "default", "--wait", "0", "--qos", set],
-    ] {
-        let (_, error) = cluster.failure(words).await;
-        assert_eq!(error["code"], "version_mismatch", "{words:?}: {error:#}");
-    }
-    let validated = cluster.run(&["qos", "validate", "default", set]).await;
-    assert!(both(&validated).contains("protocol version 13"), "{}", both(&validated));
-    cluster.one(&["qos", "set", "default", "ack_wait=5s"]).await;
-}
-
 /// The JSON of the answer to an admin request that names no protocol version.
 async fn ask_without_version(server: &str, message: &Value) -> String {
     let hello = Hello::new(Service::Admin, "raw");

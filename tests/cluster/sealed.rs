@@ -217,8 +217,8 @@ async fn a_backup_and_then_recover_keep_a_sealed_backlog() {
 }
 
 /// A stopped node with a proxy `away`, and the page file that has the only copy of event 1500.
-async fn stopped_with_one_copy(settings: &str) -> (Cluster, PathBuf) {
-    let mut cluster = sealing_cluster(&format!("erase_within = \"10s\"\n{settings}")).await;
+async fn stopped_with_one_copy() -> (Cluster, PathBuf) {
+    let mut cluster = sealing_cluster("erase_within = \"10s\"\n").await;
     run(&cluster, "proxy create default away").await;
     fill(&mut cluster).await;
     let dir = cluster.local.nodes[0].data_dir.clone();
@@ -249,20 +249,11 @@ async fn assert_all_but(cluster: &Cluster, lost: RangeInclusive<u64>) {
 
 #[tokio::test]
 async fn recover_gives_up_only_the_damaged_event_of_a_page() {
-    let (mut cluster, file) = stopped_with_one_copy("").await;
+    let (mut cluster, file) = stopped_with_one_copy().await;
     damage(&file, 1500);
     let report = recover(&mut cluster).await;
     assert_eq!(report["lost"][0]["sequences"], json!([[1500, 1500]]), "{report:#}");
     assert_all_but(&cluster, 1500..=1500).await;
-}
-
-#[tokio::test]
-async fn recover_says_if_its_result_rules_out_the_release_before() {
-    let (cluster, file) = stopped_with_one_copy("protocol_version_max = 17\n").await;
-    damage(&file, 1500);
-    let dir = cluster.local.nodes[0].data_dir.display();
-    let report = run(&cluster, &format!("recover {dir} --yes-data-may-be-lost")).await.remove(0);
-    assert!(report["findings"].to_string().contains("needs protocol 18"), "{report:#}");
 }
 
 #[tokio::test]
@@ -345,14 +336,14 @@ async fn give_up_and_restore(mut cluster: Cluster, lost: RangeInclusive<u64>) {
 
 #[tokio::test]
 async fn a_damaged_event_fails_readers_and_backups_until_it_is_given_up() {
-    let (cluster, file) = stopped_with_one_copy("").await;
+    let (cluster, file) = stopped_with_one_copy().await;
     damage(&file, 1500);
     give_up_and_restore(cluster, 1500..=1500).await;
 }
 
 #[tokio::test]
 async fn a_missing_page_file_fails_readers_and_backups_until_it_is_given_up() {
-    let (cluster, file) = stopped_with_one_copy("").await;
+    let (cluster, file) = stopped_with_one_copy().await;
     fs::remove_file(file).unwrap();
     give_up_and_restore(cluster, SEALED / 2 + 1..=SEALED).await;
 }

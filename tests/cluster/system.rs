@@ -2,9 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use aqueduct::client::{AdminClient, AdminOptions};
-use aqueduct::types::NodeId;
-use aqueduct::wire::admin::Member;
 use serde_json::{Value, json};
 
 use crate::access::connections::{Wire, durable};
@@ -226,38 +223,6 @@ async fn it_is_bridged_and_tells_of_bridges() {
     told(&at_site, "bridge", "up hq, down hq").await;
     hub.restart(1).await;
     until(&at_hub, "sites", |events| story(events, "bridge") == "up hq, down hq, up hq").await;
-}
-
-#[tokio::test]
-async fn a_cluster_gets_it_when_every_member_is_known_to_speak_version_13() {
-    let mut cluster = cluster(3, &["--protocol-version-max", "12"]).await;
-    cluster.lines(&["channel", "create", "early"]).await;
-    refused(&cluster, "", "channel show @system", "protocol version 13").await;
-    // Node 3 stays down, and the restarted nodes have never met it.
-    for node in &mut cluster.local.nodes {
-        node.terminate().await.unwrap();
-        node.extra[1] = "13".into();
-    }
-    cluster.restart(1).await;
-    cluster.restart(2).await;
-    cluster.leader().await;
-    cluster.lines(&["channel", "create", "meanwhile"]).await;
-    let output = cluster.run(&["sub", "@system"]).await;
-    assert!(both(&output).contains("no channel '@system' yet"), "{}", both(&output));
-    assert_eq!(cluster.status().await.unwrap()["system"], Value::Null);
-    cluster.restart(3).await;
-    let events = until(&http(&cluster, 2), "@system", |events| !events.is_empty()).await;
-    assert_eq!(events[0]["type"], "aqueduct.leader.elected");
-
-    // What a node of an older release would ask.
-    let peer = cluster.local.nodes[0].ready.peer_addr.clone();
-    let older = AdminClient::new(AdminOptions::new([peer])).at_most(12);
-    let addr = || "127.0.0.1:1".to_string();
-    let member =
-        Member { id: NodeId(0), peer_addr: addr(), client_addr: addr(), admin_addr: addr() };
-    let refusal = older.join(member).await.unwrap_err().to_string();
-    assert!(refusal.contains("the joining node speaks 12"), "{refusal}");
-    cluster.audit().await;
 }
 
 /// Waits for the record of a change after the first `seen` ones, and compares these fields of it.

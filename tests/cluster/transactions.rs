@@ -304,11 +304,3 @@ async fn a_worker_logs_an_event_that_is_left_out_as_a_duplicate() {
     cluster.until("it is logged", |_| std::fs::read_to_string(&path).unwrap().contains(line)).await;
     worker.abort();
 }
-
-#[tokio::test]
-async fn a_cluster_of_protocol_14_refuses_transactions() {
-    let cluster = secured_cluster(1, "protocol_version_max = 14\n").await;
-    let http = Http::new(cluster.local.http_addrs().remove(0)).token(CLIENT_TOKEN);
-    let answer = transact(&http, &json!({"publish": [event("default", "a")]})).await.json(409);
-    assert_eq!(answer["error"]["code"], "version_mismatch");
-}

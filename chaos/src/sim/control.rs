@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use aqueduct::types::{Code, Name, QosSetting, Rejection, Side};
+use aqueduct::types::{Code, Name, Rejection, Side};
 use aqueduct::unstable::consensus::{ProposeError, Replica};
 use aqueduct::unstable::intake::SourceId;
 use aqueduct::unstable::machine::{Command, Machine, Reply, Target};
@@ -90,20 +90,12 @@ fn command(
     let target = replica.read(|machine| target(machine, channel, consumer, to));
     let target = target.ok_or_else(|| Rejection::new(Code::UnknownProxy, consumer))?;
     Ok(match to {
-        Definition::Qos(wish) => set_qos(target, changes(wish)?),
+        Definition::Qos(wish) => Command::ChangeQos { target, settings: changes(wish)? },
         Definition::Suspended(suspended) => Command::Suspend { target, suspended: *suspended },
         Definition::Filter(filter) | Definition::AdminFilter(filter) => {
             Command::SetFilter { target, filter: filter.as_ref().map(Predicate::to_string) }
         }
     })
-}
-
-/// Like the admin service, uses the older command if that can name all the properties.
-fn set_qos(target: Target, settings: Vec<QosSetting>) -> Command {
-    match settings.iter().map(|(key, value)| Some((key.property()?, *value))).collect() {
-        Some(changes) => Command::SetQos { target, changes },
-        None => Command::ChangeQos { target, settings },
-    }
 }
 
 fn target(machine: &Machine, channel: &str, consumer: &str, to: &Definition) -> Option<Target> {

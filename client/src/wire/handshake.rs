@@ -12,9 +12,8 @@ use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_toke
 
 /// The newest protocol version that this build speaks.
 pub const PROTOCOL_VERSION: u16 = 18;
-/// The oldest protocol version that this build speaks. Earlier builds replicate different state,
-/// and cannot share a cluster with this one.
-pub const PROTOCOL_VERSION_MIN: u16 = 9;
+/// The oldest protocol version that this build speaks: that of the release before it.
+pub const PROTOCOL_VERSION_MIN: u16 = 18;
 /// The version since which events may have a route, and durable consumers receive their backlog.
 pub const ROUTES_SINCE: u16 = 10;
 /// The version since which routes carry acceptance times, and nodes exchange their clocks.

@@ -30,6 +30,7 @@ mod client;
 mod codec;
 mod deliver;
 mod failures;
+pub mod features;
 pub(crate) mod handshake;
 mod leases;
 mod notices;

@@ -64,10 +64,6 @@ pub struct Dispatcher {
     pub(super) full_outputs: FullOutputs,
     pub(super) filter_work: FilterWork,
     pub(super) recent_work: RecentWork,
-    /// Whether leases are recorded.
-    pub(super) is_recording: bool,
-    /// Whether job records go with them.
-    pub(super) records_jobs: bool,
     pub(super) lease_actions: LeaseActions,
     pub(super) page_reads: Vec<PageRead>,
     /// Channels whose replicated state changed since their last refresh.
@@ -98,8 +94,6 @@ impl Dispatcher {
             full_outputs: FullOutputs::default(),
             filter_work: FilterWork::default(),
             recent_work: RecentWork::default(),
-            is_recording: false,
-            records_jobs: false,
             lease_actions: LeaseActions::default(),
             page_reads: Vec::new(),
             stale: BTreeSet::new(),
@@ -177,9 +171,8 @@ impl Dispatcher {
             let mut queue =
                 Queue::new(proxy, known.clone(), view.key_qos(proxy), tenure, handed_over);
             let records = view.leases(proxy);
-            queue.records.is_on = self.is_recording && records.is_some();
+            queue.records.is_on = records.is_some();
             queue.records.has_earlier = records.is_some_and(|records| !records.is_empty());
-            queue.records.may_have_jobs = self.records_jobs;
             queue.seek_end = view.seek_end(proxy);
             queue.timing = view.timing(proxy);
             queue.rate = view.rate_used(proxy).map(Rate::empty_at).unwrap_or_default();

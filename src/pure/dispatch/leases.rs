@@ -45,21 +45,6 @@ impl Dispatcher {
         }
     }
 
-    /// Whether records are written.
-    pub fn is_recording(&self) -> bool {
-        self.is_recording
-    }
-
-    /// Starts or stops writing records.
-    pub fn set_recording(&mut self, view: &impl StateView, is_on: bool, now: Timestamp) {
-        if std::mem::replace(&mut self.is_recording, is_on) != is_on {
-            for (proxy, queue) in &mut self.queues {
-                queue.records.switch(is_on && view.leases(*proxy).is_some(), now);
-                self.run_queue.wake(Owner::Proxy(*proxy));
-            }
-        }
-    }
-
     /// Lets the leases of an attached consumer outlive this leader.
     pub fn protect(&mut self, proxy: ProxyId, consumer: ConsumerKey, by: Protected) {
         self.report(proxy, |queue| queue.records.protected.insert(consumer, by));

@@ -3,12 +3,8 @@
 //! Replicas of two builds would differ if an older command simply changed its effect. So it does only
 //! after a command that the older build cannot read.
 
-use super::channel::subjects::uses_subjects;
-use super::{Channel, Command, FilterResults, Machine, Settle};
-use crate::types::{Outcome, Start, limits};
-
-/// With fewer proxies in a channel, revising all of them costs far less than the commit.
-const MANY_PROXIES: usize = 64;
+use super::{Command, Machine};
+use crate::types::{Outcome, Start};
 
 /// The newest protocol version whose rules the machine follows. It never falls.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,39 +80,6 @@ impl Command {
         }
     }
 
-    /// Whether [`Machine::begin_before`] can have an answer. It spares other commands a read of the state.
-    pub fn changes_with_level(&self) -> bool {
-        self.changes_with_version_16() || self.changes_with_version_17() || self.opens_lane()
-    }
-
-    /// Whether its effect under a quota can depend on [`ProtocolLevel::V17`].
-    fn changes_with_version_17(&self) -> bool {
-        self.changes_with_version_15()
-            || matches!(self, Command::CreateChannel { .. } | Command::DeleteChannel { .. })
-    }
-
-    fn opens_lane(&self) -> bool {
-        matches!(
-            self,
-            Command::OpenLane { .. }
-                | Command::OpenSeatedLane { .. }
-                | Command::OpenOwnedLane { .. }
-        )
-    }
-
-    /// Whether its effect can depend on [`ProtocolLevel::V16`].
-    fn changes_with_version_16(&self) -> bool {
-        match self {
-            Command::Transact(_) | Command::TransactIf(..) | Command::FireSchedule(_) => true,
-            // The publishes that follow depend on it, and are too many to ask.
-            Command::CreateChannel { qos, .. } => uses_subjects(qos),
-            Command::ChangeQos { settings, .. } => {
-                uses_subjects(&settings.iter().copied().collect())
-            }
-            _ => false,
-        }
-    }
-
     /// Whether its effect can depend on [`ProtocolLevel::V15`].
     pub(super) fn changes_with_version_15(&self) -> bool {
         match self {
@@ -133,69 +96,16 @@ impl Command {
 }
 
 impl Machine {
+    /// An empty machine at the newest level, for state that no log is replayed into. A replay must begin with
+    /// [`Machine::new`].
+    pub fn at_newest_level() -> Machine {
+        let mut machine = Machine::new();
+        machine.raise_level(ProtocolLevel::V18);
+        machine
+    }
+
     /// The level that the log has reached.
     pub fn level(&self) -> ProtocolLevel {
         self.level
-    }
-
-    /// Whether `BeginProtocol18` should precede a command. Pages and protected histories came with version 17,
-    /// so at that level any command may depend on the new rules.
-    pub fn gains_from_version_18(&self, command: &Command) -> bool {
-        match self.level {
-            ProtocolLevel::V18 => false,
-            ProtocolLevel::V17 => command.level() < ProtocolLevel::V18,
-            _ => {
-                matches!(command, Command::SealPage { .. })
-                    || !self.failure_texts_at_stake(command).is_empty()
-            }
-        }
-    }
-
-    /// Whether a channel that an older release gave subjects waits for `BeginProtocol16`.
-    pub fn gains_from_version_16(&self) -> bool {
-        self.level < ProtocolLevel::V16
-            && self.channels().any(|channel| uses_subjects(channel.qos()))
-    }
-
-    /// Whether `BeginProtocol14` would save work: a channel has many proxies, or scattered events.
-    pub fn gains_from_version_14(&self) -> bool {
-        let gains = |channel: &Channel| {
-            channel.proxies.len() >= MANY_PROXIES || channel.slots.is_scattered()
-        };
-        self.level < ProtocolLevel::V14 && self.channels().any(gains)
-    }
-
-    /// The command that should precede `command`, so that it has its newest effect.
-    pub fn begin_before(&self, command: &Command) -> Option<Command> {
-        if self.has_quotas() && command.changes_with_version_17() {
-            return (self.level < ProtocolLevel::V17).then_some(Command::BeginProtocol17);
-        }
-        let nears_reserve = command.opens_lane() && self.lanes.len() >= limits::LANES_MAX / 2;
-        if nears_reserve || command.changes_with_version_16() {
-            return (self.level < ProtocolLevel::V16).then_some(Command::BeginProtocol16);
-        }
-        (command.changes_with_version_15() && self.gains_from_version_15(command))
-            .then_some(Command::BeginProtocol15)
-    }
-
-    /// Whether `BeginProtocol15` should precede a command that changes with that version.
-    fn gains_from_version_15(&self, command: &Command) -> bool {
-        let channel = match command {
-            Command::CreateProxy { channel, .. } | Command::CreateWebhookProxy { channel, .. } => {
-                self.channel(*channel)
-            }
-            Command::Seek { proxy, .. } => {
-                self.proxy(*proxy).and_then(|proxy| self.channel(proxy.channel()))
-            }
-            // A dead letter that goes to a `dead_letter_channel` gets a provenance.
-            Command::Settle(Settle { proxy, .. })
-            | Command::SettleFiltered(FilterResults { proxy, .. }) => {
-                let target = self.proxy(*proxy).and_then(|proxy| proxy.qos().dead_letter_channel());
-                return self.level < ProtocolLevel::V15 && target.is_some();
-            }
-            _ => None,
-        };
-        let has_no_events = |channel: &Channel| channel.retained().events == 0;
-        self.level < ProtocolLevel::V15 && !channel.is_some_and(has_no_events)
     }
 }

@@ -46,7 +46,7 @@ impl Machine {
 
     /// A machine for the best-effort channels of a tenure that began at `now`; it knows none yet.
     pub fn transient(tenure: Tenure, now: Timestamp) -> Machine {
-        let mut machine = Machine::new();
+        let mut machine = Machine::at_newest_level();
         machine.channels.clear();
         machine.names.clear();
         machine.touched.clear();

@@ -39,7 +39,7 @@ impl Leader {
             (QosKey::MAX_DELIVERIES, max_deliveries),
             (QosKey::ORDER_BY_KEY, is_ordered.into()),
         ]);
-        world.apply(Command::BeginProtocol16).unwrap();
+        world.apply(Command::BeginProtocol18).unwrap();
         let keyed =
             |seq: Seq| event(&seq.to_string(), 0).with_key(["a", "b", "c"][seq as usize % 3]);
         publish(&mut world, &(1..=events).map(keyed).collect::<Vec<_>>());
@@ -56,8 +56,6 @@ impl Leader {
         let identity = ConsumerIdentity { client: 1, consumer: 1 };
         let mut next = make(Tenure(self.world.machine.applied()));
         next.inherit(&view, self.now);
-        next.set_recording(&view, true, self.now);
-        next.set_job_recording(&view, true);
         next.attach(&view, (PULLER, identity), Attachment::Durable(PROXY), Mode::Pull).unwrap();
         next.protect(PROXY, PULLER, Protected { identity, pulls: true });
         next.set_worker(PULLER, &format!("worker-{}", next.tenure().0));
@@ -147,17 +145,10 @@ impl Leader {
     }
 
     /// Pulls a job, snoozes it for three days, and replaces the leader.
-    fn snooze_and_fail_over(&mut self, seq: Seq, records_jobs: bool) -> JobPage {
-        let view = MachinePair::new(&self.world.machine, None);
-        self.dispatcher.set_job_recording(&view, records_jobs);
+    fn snooze_and_fail_over(&mut self, seq: Seq) -> JobPage {
         assert_eq!(self.pull(1), [seq]);
         self.dispatcher.snooze(PROXY, None, &SeqRanges::from_iter([seq]), 259_200_000, self.now);
-        if records_jobs {
-            return self.fail_over();
-        }
-        self.after(RECORDED_MS);
-        self.begin(Dispatcher::new);
-        self.jobs()
+        self.fail_over()
     }
 
     fn jobs(&mut self) -> JobPage {
@@ -212,37 +203,33 @@ fn a_snooze_that_ends_before_the_next_leader_delivers_is_no_failure() {
 
 #[test]
 fn the_next_leader_lists_and_retries_a_snoozed_job_before_any_pull() {
-    for records_jobs in [true, false] {
-        let mut leader = Leader::new(1, 2, false);
-        let page = leader.snooze_and_fail_over(1, records_jobs);
-        assert_eq!((page.activity.retrying, page.jobs.len()), (1, 1));
-        assert_eq!((page.jobs[0].attempts, page.jobs[0].failed_attempts), (1, 0));
-        let sequences = SeqRanges::from_iter([1]);
-        leader.world.apply(Command::EndDelays { proxy: PROXY, sequences }).unwrap();
-        let view = MachinePair::new(&leader.world.machine, None);
-        leader.dispatcher.retry_job(&view, PROXY, 1, leader.now).unwrap();
-        assert_eq!(leader.pull(1), [1]);
-    }
+    let mut leader = Leader::new(1, 2, false);
+    let page = leader.snooze_and_fail_over(1);
+    assert_eq!((page.activity.retrying, page.jobs.len()), (1, 1));
+    assert_eq!((page.jobs[0].attempts, page.jobs[0].failed_attempts), (1, 0));
+    let sequences = SeqRanges::from_iter([1]);
+    leader.world.apply(Command::EndDelays { proxy: PROXY, sequences }).unwrap();
+    let view = MachinePair::new(&leader.world.machine, None);
+    leader.dispatcher.retry_job(&view, PROXY, 1, leader.now).unwrap();
+    assert_eq!(leader.pull(1), [1]);
 }
 
 #[test]
 fn a_replayed_job_that_is_snoozed_does_not_make_its_proxy_failing() {
-    for records_jobs in [true, false] {
-        let mut leader = Leader::new(1, 1, false);
-        leader.pull(1);
-        leader.fail(&[1], 0);
-        let channel =
-            leader.world.machine.channels().find(|channel| channel.is_dead_letters()).unwrap().id();
-        let sequences = SeqRanges::from_iter([1]);
-        let replay = Command::ReplayLettersWithIds { channel, sequences, to: ReplayTo::Proxy };
-        leader.world.apply(replay).unwrap();
-        leader.after(200_000);
-        // This leader counts the first attempt ahead.
-        leader.fail_over();
-        let page = leader.snooze_and_fail_over(2, records_jobs);
-        assert_eq!(page.jobs[0].failed_attempts, 0);
-        assert_eq!(page.activity.condition, ProxyCondition::Ok);
-    }
+    let mut leader = Leader::new(1, 1, false);
+    leader.pull(1);
+    leader.fail(&[1], 0);
+    let channel =
+        leader.world.machine.channels().find(|channel| channel.is_dead_letters()).unwrap().id();
+    let sequences = SeqRanges::from_iter([1]);
+    let replay = Command::ReplayLettersWithIds { channel, sequences, to: ReplayTo::Proxy };
+    leader.world.apply(replay).unwrap();
+    leader.after(200_000);
+    // This leader counts the first attempt ahead.
+    leader.fail_over();
+    let page = leader.snooze_and_fail_over(2);
+    assert_eq!(page.jobs[0].failed_attempts, 0);
+    assert_eq!(page.activity.condition, ProxyCondition::Ok);
 }
 
 #[test]
@@ -270,18 +257,6 @@ fn a_proxy_stops_failing_when_its_only_job_is_cancelled() {
         leader.after(limits::CLAIM_WAIT_MS);
         assert_eq!(leader.fail_over().activity.condition, ProxyCondition::Ok);
     }
-}
-
-#[test]
-fn jobs_are_recorded_only_once_all_nodes_can_read_that() {
-    let mut leader = Leader::new(2, 0, false);
-    leader.dispatcher.set_job_recording(&MachinePair::new(&leader.world.machine, None), false);
-    leader.pull(2);
-    leader.fail(&[1], 0);
-    leader.after(RECORDED_MS);
-    assert_eq!(leader.recorded, 0);
-    leader.dispatcher.set_job_recording(&MachinePair::new(&leader.world.machine, None), true);
-    assert_eq!(leader.fail_over().jobs[0].last_error.as_deref(), Some("error 1"));
 }
 
 #[test]

@@ -99,10 +99,8 @@ impl Pager {
         }
         want.records.retain(|seq| channel.is_sealed(*seq));
         let loaded_max = round.budget.loaded_max();
-        let prefers_load = !round.budget.may_copy
-            || (want.is_sequential
-                && is_complete(channel, sealed)
-                && self.readers.pages <= loaded_max);
+        let prefers_load =
+            want.is_sequential && is_complete(channel, sealed) && self.readers.pages <= loaded_max;
         if want.load || (prefers_load && !want.records.is_empty()) {
             let loading = self.count_work(|work| matches!(work, Work::Load));
             // Loads wait while sealing lags behind.
@@ -160,7 +158,7 @@ impl Pager {
             .flat_map(|channel| channel.sealed_from(0).map(move |sealed| (channel, sealed)));
         let pages: Vec<_> = pages.filter(|(_, sealed)| sealed.copies().len() > 0).collect();
         let copies: usize = pages.iter().map(|(_, sealed)| sealed.copies().len()).sum();
-        if !round.budget.may_copy || copies <= round.budget.copies_max() {
+        if copies <= round.budget.copies_max() {
             return;
         }
         let place_of =

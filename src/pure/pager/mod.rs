@@ -68,8 +68,6 @@ pub enum TaskEnd {
 pub struct Budget {
     /// The records outside pages.
     pub records_max: u64,
-    /// Whether every member speaks protocol 18.
-    pub may_copy: bool,
 }
 
 impl Budget {
@@ -160,23 +158,18 @@ impl Pager {
         self.has_news || self.check_due <= now || dispatcher.has_page_reads()
     }
 
-    /// Returns the tasks to begin. Call it after a poll. Without a budget, nothing is sealed.
+    /// Returns the tasks to begin. Call it after a poll.
     pub fn plan(
         &mut self,
         machines: &MachinePair,
         dispatcher: &mut Dispatcher,
-        budget: Option<Budget>,
+        budget: Budget,
         now: Timestamp,
     ) -> Vec<PageTask> {
-        let may_seal = budget.is_some();
-        let budget = budget.unwrap_or(Budget { records_max: u64::MAX, may_copy: false });
-        self.run(
-            Round { machines, dispatcher, budget, now, log_time: now, tasks: Vec::new() },
-            may_seal,
-        )
+        self.run(Round { machines, dispatcher, budget, now, log_time: now, tasks: Vec::new() })
     }
 
-    fn run(&mut self, mut round: Round, may_seal: bool) -> Vec<PageTask> {
+    fn run(&mut self, mut round: Round) -> Vec<PageTask> {
         let machine = round.machines.replicated();
         let now = round.now;
         self.sealed_at_start.get_or_insert_with(|| sealed_events(machine));
@@ -199,18 +192,16 @@ impl Pager {
             self.is_active = machine.pages().next().is_some();
             if self.is_active && self.search_due <= now {
                 self.search_due = now.plus_millis(SEARCH_MS);
-                for place in needs::pages_to_load(machine, round.budget, round.log_time) {
+                for place in needs::pages_to_load(machine, round.log_time) {
                     self.wanted.of(place).load = true;
                 }
                 for place in needs::pages_to_expire(&mut round) {
                     self.wanted.of(place).survey = true;
                 }
             }
-            if may_seal {
-                self.seal_loaded(&mut round);
-                self.seal_new(&mut round);
-                self.prune_copies(&mut round);
-            }
+            self.seal_loaded(&mut round);
+            self.seal_new(&mut round);
+            self.prune_copies(&mut round);
         }
         self.fetch(&mut round);
         round.tasks

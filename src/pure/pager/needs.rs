@@ -1,14 +1,14 @@
 //! The pages whose records are needed for another reason than a reader.
 
-use super::{Budget, PagePlace, Round};
+use super::{PagePlace, Round};
 use crate::machine::{Channel, Machine, Proxy, SealedPage};
-use crate::types::{Discard, Order, SeqRange, Timestamp};
+use crate::types::{Discard, SeqRange, Timestamp};
 
 /// The most pages with expired events that one search finds.
 const EXPIRED_MAX: usize = 16;
 
 /// The sealed pages that trimming, a move task or a limit needs in memory.
-pub(super) fn pages_to_load(machine: &Machine, budget: Budget, now: Timestamp) -> Vec<PagePlace> {
+pub(super) fn pages_to_load(machine: &Machine, now: Timestamp) -> Vec<PagePlace> {
     let first_of = |(id, seq)| Some((id, machine.channel(id)?.sealed_at(seq)?.page.range.first));
     let mut places: Vec<PagePlace> = machine.pages_to_move().filter_map(first_of).collect();
     // These may come up again and again, so a search takes the one that has lost the most events.
@@ -17,8 +17,7 @@ pub(super) fn pages_to_load(machine: &Machine, budget: Budget, now: Timestamp) -
         places.extend(machine.page_to_trim(channel, now).map(|first| (channel.id(), first)));
         for sealed in channel.sealed_from(0) {
             let gone = sealed.gone(channel.history_start());
-            // Members before protocol 18 cannot ask for the end of a page when they erase.
-            if gone > 0 && (!budget.may_copy || may_refuse_wrongly(machine, channel, sealed)) {
+            if gone > 0 && may_refuse_wrongly(machine, channel, sealed) {
                 incomplete = incomplete.max(Some((gone, (channel.id(), sealed.page.range.first))));
             }
         }
@@ -78,17 +77,4 @@ pub(super) fn must_stay(machine: &Machine, channel: &Channel, range: SeqRange) -
         channel_discards || (proxy.service().max_events > 0 && is_ranked(proxy.service().discard))
     };
     is_awaited_by(machine, channel, range, &discards)
-}
-
-/// Whether a proxy waits for events of the range in the order of their priorities or deadlines.
-pub(super) fn is_ranked(machine: &Machine, channel: &Channel, range: SeqRange) -> bool {
-    let waits_for = |order: Order| {
-        is_awaited_by(machine, channel, range, &|proxy| proxy.service().order == order)
-    };
-    let marks = || {
-        let slots = channel.slots_from(range.first).take_while(|(seq, _)| *seq <= range.last);
-        slots.map(|(_, slot)| slot.mark)
-    };
-    (waits_for(Order::Priority) && marks().any(|mark| mark.priority != 0))
-        || (waits_for(Order::Deadline) && marks().any(|mark| mark.stop > Timestamp(0)))
 }

@@ -151,16 +151,9 @@ impl Pager {
             });
         let keep = (!is_busy).then(|| self.records_in_use(round, id, range));
         let Some(mut keep) = keep.flatten() else { return false };
-        if round.budget.may_copy {
-            let keys = channel.order_keys_in(range);
-            let share = round.budget.shares(self.readers).each;
-            keep.insert_all(&round.dispatcher.upcoming_in(
-                round.machines,
-                id,
-                (range, &keys),
-                share,
-            ));
-        }
+        let keys = channel.order_keys_in(range);
+        let share = round.budget.shares(self.readers).each;
+        keep.insert_all(&round.dispatcher.upcoming_in(round.machines, id, (range, &keys), share));
         let is_worthwhile = new == 0 || keep.count() <= range.len() / COPY_COST;
         let Some(command) = is_worthwhile.then(|| channel.seal_command(range, keep)).flatten()
         else {
@@ -185,10 +178,5 @@ fn may_become_page(round: &Round, channel: &Channel, range: SeqRange) -> bool {
         round.dispatcher.unstarted_in(channel.id(), range) <= most
             && delayed.nth(most as usize).is_none()
     };
-    let is_possible = if round.budget.may_copy {
-        have_all_started || has_few_delayed()
-    } else {
-        have_all_started && !needs::is_ranked(machine, channel, range)
-    };
-    is_possible && !needs::must_stay(machine, channel, range)
+    (have_all_started || has_few_delayed()) && !needs::must_stay(machine, channel, range)
 }

@@ -51,18 +51,16 @@ struct Costs {
 
 impl Leader {
     /// A leader that has sealed what it can of `count` events with three types and five keys.
-    fn new(settings: &[(QosKey, i64)], count: u64, may_copy: bool) -> Leader {
+    fn new(settings: &[(QosKey, i64)], count: u64) -> Leader {
         let mut world = world_with(settings);
-        world
-            .apply(if may_copy { Command::BeginProtocol18 } else { Command::BeginProtocol16 })
-            .unwrap();
+        world.apply(Command::BeginProtocol18).unwrap();
         for seq in 1..=count {
             let mut event = event("", 0);
             event.header.kind = format!("k{}", seq / 10 % 3);
             event.header.variable.push(("key".into(), Value::Int((seq % 5) as i64)));
             publish(&mut world, &[event]);
         }
-        let mut leader = Leader::of(world, Budget { records_max: BUDGET, may_copy });
+        let mut leader = Leader::of(world, Budget { records_max: BUDGET });
         leader.run_for(15_000);
         leader.most_in_memory = 0;
         leader
@@ -207,7 +205,7 @@ impl Leader {
         while self.now < end {
             let view = MachinePair::new(&self.world.machine, None);
             let actions = self.dispatcher.poll(&view, self.now);
-            let tasks = self.pager.plan(&view, &mut self.dispatcher, Some(self.budget), self.now);
+            let tasks = self.pager.plan(&view, &mut self.dispatcher, self.budget, self.now);
             actions.into_iter().for_each(|action| self.act(action));
             tasks.into_iter().for_each(|task| self.carry_out(task));
             let in_memory = self.world.machine.channel(CHANNEL).unwrap().records_in_memory();
@@ -237,7 +235,7 @@ fn plain_from(next_seq: Seq) -> Attachment {
 
 #[test]
 fn readers_at_different_positions_get_everything_in_order_and_in_bounded_memory() {
-    let mut leader = Leader::new(&[HOUR], 600, true);
+    let mut leader = Leader::new(&[HOUR], 600);
     assert!(channel(&leader.world).records_in_memory() <= BUDGET);
     leader.attach(0, Attachment::Durable(PROXY), 10_000);
     (1..12).for_each(|key| leader.attach(key, plain_from(key * 50), 10_000));
@@ -253,7 +251,7 @@ fn readers_at_different_positions_get_everything_in_order_and_in_bounded_memory(
 
 #[test]
 fn later_events_pass_a_page_that_cannot_be_read_and_it_follows_after_its_repair() {
-    let mut leader = Leader::new(&[HOUR], 60, true);
+    let mut leader = Leader::new(&[HOUR], 60);
     leader.unreadable = Some(9);
     leader.attach(0, Attachment::Durable(PROXY), 10_000);
     leader.run_for(10_000);
@@ -268,8 +266,7 @@ fn later_events_pass_a_page_that_cannot_be_read_and_it_follows_after_its_repair(
 
 #[test]
 fn a_sealed_backlog_expires_and_its_history_ends_without_a_reader() {
-    let mut leader =
-        Leader::new(&[(QosKey::RETENTION, 60_000), (QosKey::TIMEOUT, 30_000)], 100, true);
+    let mut leader = Leader::new(&[(QosKey::RETENTION, 60_000), (QosKey::TIMEOUT, 30_000)], 100);
     assert!(channel(&leader.world).sealed_pages() > 8);
     leader.run_for(30_000);
     assert_eq!(leader.world.proxy().counts().get(Outcome::Expired), 100);
@@ -289,7 +286,6 @@ proptest! {
     fn each_event_of_a_sealed_backlog_ends_once_through_retries_and_a_failover(
         (has_history, by_key, order) in (any::<bool>(), any::<bool>(), 0..4i64),
         in_flight in 1..40i64,
-        may_copy in any::<bool>(),
         credit in 0..150u32,
         poison in prop::collection::btree_set(1..=120u64, 0..8),
     ) {
@@ -300,7 +296,7 @@ proptest! {
             (QosKey::MAX_DELIVERIES, 3),
         ];
         settings.extend((!by_key).then_some((QosKey::ORDER_POLICY, order)));
-        let mut leader = Leader::new(&settings, 120, may_copy);
+        let mut leader = Leader::new(&settings, 120);
         prop_assert!(channel(&leader.world).sealed_pages() > 8);
         leader.poison.extend(&poison);
         leader.attach(0, Attachment::Durable(PROXY), credit);

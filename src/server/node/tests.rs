@@ -9,15 +9,13 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::client::admin::{DialError, dial_admin};
 use crate::client::{
     AdminClient, AdminError, AdminOptions, Client, LaneChoice, Options, SubscribeOptions,
 };
 use crate::support::env::{WatchSender, watch};
-use crate::transport::TcpNet;
 use crate::types::{ClusterId, Code, Event, Name, NodeId};
 use crate::wire::admin::Role;
-use crate::wire::{Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Service};
+use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
 mod diverged;
 mod inspect;
@@ -476,42 +474,19 @@ async fn a_damaged_node_keeps_its_data_while_nobody_can_let_it_go() {
     first.stop().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_in_one_process_keep_to_their_own_protocol_version() {
-    let (old, new) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION);
+#[tokio::test]
+async fn a_protocol_that_this_release_lacks_is_refused_before_the_directory_is_opened() {
     let dir = tempfile::tempdir().unwrap();
-    let mut leader = start(bootstrapping(&dir.path().join("1")));
-    let one = leader.ready().await;
-    let mut follower = start(Config {
-        protocol_version_max: old,
-        join: vec![one.peer.clone()],
-        ..config(&dir.path().join("2"))
-    });
-    let two = follower.ready().await;
-
-    for (node, version) in [(&one, new), (&two, old)] {
-        let hello = Hello::new(Service::Admin, "test");
-        let (_, welcome) = dial_admin(&TcpNet, &node.admin, &hello, PATIENCE).await.unwrap();
-        assert_eq!((welcome.version, welcome.newest), (version, version));
-        assert_eq!(admin(&node.admin).node_status().await.unwrap().protocol, version);
+    let home = dir.path().join("1");
+    for (protocol_version_max, advice) in [
+        (PROTOCOL_VERSION_MIN - 1, "restart all nodes on their old release"),
+        (PROTOCOL_VERSION + 1, "remove the setting"),
+    ] {
+        let mut node = start(Config { protocol_version_max, ..bootstrapping(&home) });
+        let error = node.announcement().await.unwrap_err().to_string();
+        assert!(error.contains("protocol_version_max") && error.contains(advice), "{error}");
+        assert!(!home.exists());
     }
-
-    // The follower relays in its own version, although both ends speak a newer one.
-    for (node, version) in [(&one, new), (&two, old)] {
-        let options = Options { seek_leader: false, ..Options::new([&node.client]) };
-        let client = Client::connect(options).await.unwrap();
-        assert_eq!(client.server().unwrap().version, version);
-    }
-
-    let only_new = Hello { version_min: new, ..Hello::new(Service::Admin, "test") };
-    assert!(dial_admin(&TcpNet, &one.admin, &only_new, PATIENCE).await.is_ok());
-    let refused = dial_admin(&TcpNet, &two.admin, &only_new, PATIENCE).await;
-    let Err(DialError::Refused { rejection, .. }) = refused else { panic!("not refused") };
-    assert_eq!(rejection.code, Code::VersionMismatch);
-    assert!(rejection.message.contains(&format!("{old} to {old}")), "{rejection}");
-
-    follower.stop().await.unwrap();
-    leader.stop().await.unwrap();
 }
 
 #[tokio::test]

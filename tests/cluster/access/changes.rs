@@ -176,21 +176,3 @@ async fn users_survive_a_failover_and_a_restart() {
     }
     cluster.audit().await;
 }
-
-#[tokio::test]
-async fn no_user_is_added_while_a_member_speaks_protocol_12() {
-    let mut cluster = cluster(2, &["--protocol-version-max", "12"]).await;
-    for (id, exit) in [(1, 3), (2, 0)] {
-        let node = cluster.local.node(id).expect("a member");
-        node.terminate().await.expect("stop the node");
-        node.extra.drain(..2);
-        cluster.restart(id).await;
-        let is_back =
-            |node: &serde_json::Value| node["protocol"] != 12 && node["state"] == "healthy";
-        cluster.until("it is back", |status| is_back(&status["nodes"][id as usize - 1])).await;
-        cluster.lines(&["cluster", "transfer", "1"]).await;
-        let output = cluster.run(&["user", "add", "ann"]).await;
-        assert_eq!(output.status.code(), Some(exit), "{}", both(&output));
-        assert!(exit == 0 || both(&output).contains("node 2 speaks 12"), "{}", both(&output));
-    }
-}

@@ -154,15 +154,3 @@ async fn a_right_on_a_proxy_serves_consumers_until_it_is_withdrawn() {
     let refused = both(&cluster.run_as(&token, &sub).await);
     assert!(refused.contains("lacks the right `consume`"), "{refused}");
 }
-
-#[tokio::test]
-async fn an_older_cluster_refuses_a_right_on_a_proxy_and_takes_other_changes() {
-    let cluster = secured_cluster(1, "protocol_version_max = 15\n").await;
-    cluster.add_user("ann", &["--consume", "news"]).await;
-    cluster.lines(&["user", "set", "ann", "--consume", "default"]).await;
-    for (verb, user) in [("add", "bob"), ("set", "ann")] {
-        let output = cluster.run(&["user", verb, user, "--consume", "default/mine"]).await;
-        let text = both(&output);
-        assert!(!output.status.success() && text.contains("protocol version 16"), "{text}");
-    }
-}

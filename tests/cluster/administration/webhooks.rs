@@ -148,20 +148,17 @@ async fn a_secret_is_shown_once_and_bad_input_is_refused_with_its_cause() {
 }
 
 #[tokio::test]
-async fn no_webhook_is_defined_without_an_allowed_host_or_under_protocol_12() {
+async fn no_webhook_is_defined_without_an_allowed_host() {
     let endpoint = Endpoint::start(200, "").await;
     let create = format!("proxy create default hook --webhook {}", endpoint.url("/"));
-    let old = ["--webhook-allow", "127.0.0.1", "--protocol-version-max", "12"];
-    for (flags, cause) in [(&[][..], "webhook_allow"), (&old[..], "protocol version 13")] {
-        let cluster = cluster(1, flags).await;
-        let text = says(&cluster, &create, 3, &[cause]).await;
-        assert!(!text.contains("whsec_"), "{text}");
-        says(&cluster, "proxy create default hook", 0, &["created proxy hook"]).await;
-        let set = format!("webhook set default hook --url {}", endpoint.url("/"));
-        says(&cluster, &set, 3, &[cause]).await;
-        says(&cluster, "proxy show default hook", 0, &[]).await;
-        says(&cluster, "proxy ls default", 0, &["hook"]).await;
-    }
+    let (cluster, cause) = (cluster(1, &[]).await, "webhook_allow");
+    let text = says(&cluster, &create, 3, &[cause]).await;
+    assert!(!text.contains("whsec_"), "{text}");
+    says(&cluster, "proxy create default hook", 0, &["created proxy hook"]).await;
+    let set = format!("webhook set default hook --url {}", endpoint.url("/"));
+    says(&cluster, &set, 3, &[cause]).await;
+    says(&cluster, "proxy show default hook", 0, &[]).await;
+    says(&cluster, "proxy ls default", 0, &["hook"]).await;
     assert!(endpoint.heads().is_empty());
 }
 

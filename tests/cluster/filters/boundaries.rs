@@ -1,4 +1,4 @@
-//! Filters where events enter or leave a cluster, and in a cluster that is not yet upgraded.
+//! Filters where events enter or leave a cluster.
 
 use serde_json::json;
 
@@ -57,61 +57,4 @@ async fn a_bridge_filters_exports_and_imports_before_they_cross() {
     ledger(&there, "in", importer, settled).await;
     assert_eq!(totals(&there, "out", 3).await, [0.5, 4.5, 8.5]);
     assert_eq!(totals(&here, "in", 3).await, [9.5, 10.5, 11.5]);
-}
-
-#[tokio::test]
-async fn filters_are_refused_until_every_member_speaks_protocol_13() {
-    let mut cluster = cluster(2, &["--protocol-version-max", "12"]).await;
-    run(&cluster, "proxy create default old").await;
-    run(&cluster, "pub default x --field n=1").await;
-    let bridge = format!("bridge add hq --to {} --export default --filter n=1", cluster.servers());
-    let definitions = [
-        "proxy create default p --filter n=1",
-        "admin create default a --filter n=1",
-        "admin create default s --supplier --filter n=1",
-        "filter set default n=1 --proxy old",
-        "pull default --name q --filter n=1",
-        "sub default --filter n=1 --idle-exit 100ms",
-        "qos set default on_filter_error=deliver",
-    ];
-    for upgraded in [1, 2] {
-        // First no node is upgraded, and then only the leader.
-        run(&cluster, "cluster transfer 1").await;
-        for line in definitions.into_iter().chain([bridge.as_str()]) {
-            fails(&cluster, line, 3, "protocol").await;
-        }
-        ledger(&cluster, "default", "old", json!({"pending": 1, "filter": null})).await;
-        let node = cluster.local.node(upgraded).expect("a member");
-        node.terminate().await.expect("terminate");
-        node.extra.drain(..2);
-        cluster.restart(upgraded).await;
-        let node = upgraded as usize - 1;
-        cluster.until("it is upgraded", |s| s["nodes"][node]["protocol"].as_u64() > Some(12)).await;
-    }
-    for line in definitions {
-        run(&cluster, line).await;
-    }
-    cluster.audit().await;
-}
-
-#[tokio::test]
-async fn a_list_is_searched_only_when_every_member_speaks_protocol_14() {
-    let mut cluster = cluster(1, &["--protocol-version-max", "13"]).await;
-    run(&cluster, "proxy create default old").await;
-    let definitions = [
-        "proxy create default p --filter \"1 IN data\"",
-        "admin create default s --supplier --filter \"1 IN data\"",
-        "filter set default \"1 IN data\" --proxy old",
-        "pull default --name q --filter \"1 IN data\"",
-    ];
-    for line in definitions {
-        fails(&cluster, line, 3, "protocol version 14").await;
-    }
-    let node = cluster.local.node(1).expect("a member");
-    node.terminate().await.expect("terminate");
-    node.extra.drain(..2);
-    cluster.restart(1).await;
-    for line in definitions {
-        run(&cluster, line).await;
-    }
 }

@@ -208,15 +208,3 @@ async fn a_task_needs_the_right_to_publish_where_its_letters_go() {
     }
     user.start_move(&spec(Some("other"))).await.unwrap();
 }
-
-#[tokio::test]
-async fn a_letter_arrives_while_the_cluster_speaks_protocol_14() {
-    let cluster = cluster(1, &["--protocol-version-max", "14"]).await;
-    let http = follower(&cluster).await;
-    create(&http, "failed", &["jobs"]).await;
-    ok(&http, "SendMessage", json!({"QueueUrl": "jobs", "MessageBody": "x"})).await;
-    let first = fail(&http, "jobs").await;
-    assert_eq!(receive(&http, "failed").await[0]["MessageId"], first["MessageId"]);
-    let request = json!({"SourceArn": arn("failed")});
-    assert_eq!(refusal(&http, START, request).await, "UnsupportedOperation;Sender");
-}

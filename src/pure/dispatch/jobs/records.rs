@@ -3,7 +3,6 @@
 //! A job's records travel in the command that records its lease, so a job that is acknowledged quickly
 //! has none. Only what the replicated state lacks is sent, so a renewal adds nothing.
 
-use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::proxy::window::{State, WindowEntry};
 use crate::dispatch::workers::Workers;
@@ -24,7 +23,7 @@ impl Queue {
         totals: Option<&FailedAttempts>,
     ) -> JobRecords {
         let mut jobs = JobRecords::default();
-        let Some(known) = view.job_records(self.id).filter(|_| self.records.has_jobs()) else {
+        let Some(known) = view.job_records(self.id).filter(|_| self.records.is_on) else {
             return jobs;
         };
         jobs.totals = totals.filter(|_| totals != known.totals.as_ref()).cloned();
@@ -78,26 +77,6 @@ pub fn has_unused_attempt(view: &impl StateView, proxy: ProxyId, seq: Seq) -> bo
 }
 
 impl Dispatcher {
-    /// Starts or stops writing job records with those of leases.
-    pub fn set_job_recording(&mut self, view: &impl StateView, is_on: bool) {
-        if std::mem::replace(&mut self.records_jobs, is_on) == is_on {
-            return;
-        }
-        for (proxy, queue) in &mut self.queues {
-            queue.records.may_have_jobs = is_on;
-            let Some(known) = view.job_records(*proxy).filter(|_| is_on) else { continue };
-            // These jobs began or failed before the last node was upgraded.
-            let lasting =
-                queue.window.iter().filter(|entry| entry.has_record || entry.attempts.failed > 0);
-            let missing: Vec<Seq> = lasting
-                .map(|entry| entry.seq)
-                .filter(|seq| known.attempts.get(*seq).is_none())
-                .collect();
-            missing.into_iter().for_each(|seq| queue.record(seq));
-            self.run_queue.wake(Owner::Proxy(*proxy));
-        }
-    }
-
     /// Takes over a proxy's totals, and gives its inherited leases their starts and workers. The
     /// failures of an event are taken over when it enters the window.
     pub(in crate::dispatch) fn inherit_jobs(&mut self, view: &impl StateView, proxy: ProxyId) {

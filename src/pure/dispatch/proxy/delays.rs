@@ -46,9 +46,7 @@ impl Dispatcher {
             for seq in queue.in_flight_at(from, ranges) {
                 queue.retry(seq, until);
                 // However short the delivery was, the next leader is to know its number and worker.
-                if queue.records.has_jobs() {
-                    queue.record(seq);
-                }
+                queue.record(seq);
             }
         });
         // None of them is in flight now, so this only delays those whose leases had ended.

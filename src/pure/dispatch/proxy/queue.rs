@@ -566,7 +566,7 @@ impl Queue {
         let max = self.definition.service.max_deliveries;
         let Some(slot) = self.window.get_mut(seq) else { return false };
         // However short the attempt was, the next leader is to know of it.
-        slot.has_record |= self.records.has_jobs();
+        slot.has_record |= self.records.is_on;
         // Record the last attempt too: dead-lettering may take long to commit.
         if slot.attempts.fail(max) {
             self.unproposed.count(seq);
@@ -608,7 +608,7 @@ impl Queue {
         let before = slot.state;
         // Without a record, the next leader takes an attempt that was counted ahead for a failed one.
         let needs_record =
-            slot.has_record || (slot.attempts.is_counted_ahead && self.records.has_jobs());
+            slot.has_record || (slot.attempts.is_counted_ahead && self.records.is_on);
         let ends_record = needs_record && matches!(slot.state, State::InFlight { .. });
         match until {
             Some(until) => {
@@ -651,7 +651,7 @@ impl Queue {
     pub fn former(&self, own: &[ConsumerKey]) -> Vec<ConsumerKey> {
         let own: BTreeMap<_, _> =
             own.iter().filter_map(|key| Some((*self.attached.get(key)?, *key))).collect();
-        // Older clients do not say who they are.
+        // A client with the id 0 does not say who it is.
         let clients: BTreeSet<_> = own.keys().map(|id| id.client).filter(|id| *id > 0).collect();
         let is_earlier = |key: &ConsumerKey, identity| {
             own.get(identity).is_some_and(|own| key < own || key.is_inherited())

@@ -41,10 +41,8 @@ pub struct Protected {
 /// The state of a proxy's lease records.
 #[derive(Debug, Default)]
 pub struct Records {
-    /// Whether records are written: the proxy keeps leases, and all nodes can read them.
+    /// Whether records are written. Proxies of bridges and of best-effort channels have none.
     pub is_on: bool,
-    /// Whether all nodes can read job records too.
-    pub may_have_jobs: bool,
     /// Whether the proxy's totals of failures wait to be proposed.
     has_new_totals: bool,
     /// Whether the replicated state had records when this state was made.
@@ -76,14 +74,9 @@ impl Records {
         self.changed.is_empty() && !self.is_sending() && !self.has_new_totals
     }
 
-    /// Whether job records are written with the leases.
-    pub fn has_jobs(&self) -> bool {
-        self.is_on && self.may_have_jobs
-    }
-
     /// Asks for a proposal even if no lease has changed, because each carries the totals of failures.
     pub fn totals_changed(&mut self) {
-        self.has_new_totals = self.has_jobs();
+        self.has_new_totals = self.is_on;
     }
 
     /// Whether settlements wait for the next batch, which follows the proposal that is in flight.
@@ -116,16 +109,6 @@ impl Records {
         }
     }
 
-    /// Starts or stops writing records.
-    pub fn switch(&mut self, is_on: bool, now: Timestamp) {
-        self.is_on = is_on;
-        self.search_at = is_on.then_some(now);
-        if !is_on {
-            (self.changed, self.unsent) = Default::default();
-            self.has_new_totals = false;
-        }
-    }
-
     /// Takes the records to propose now, if there are any.
     pub fn propose(&mut self, now: Timestamp) -> Option<LeaseTable> {
         self.not_before = self.not_before.filter(|time| *time > now);
@@ -153,7 +136,7 @@ impl Records {
 
     /// Handles the result of the proposal. Records that were not applied are proposed again.
     pub fn answered(&mut self, is_applied: bool, now: Timestamp) {
-        if let Some(refused) = self.proposed.take().filter(|_| self.is_on && !is_applied) {
+        if let Some(refused) = self.proposed.take().filter(|_| !is_applied) {
             refused.iter().for_each(|(range, record)| self.unsent.set(range, *record));
             self.totals_changed();
             self.not_before = Some(now.plus_millis(RETRY_PAUSE_MS));

@@ -584,13 +584,6 @@ impl Slots {
         numbers.into_iter().for_each(|number| self.shrink(number));
     }
 
-    /// Whether the retained events are so scattered that some chunk is sparse. The two chunks at the ends
-    /// of the history do not count.
-    pub fn is_scattered(&self) -> bool {
-        let places = self.chunks.len().saturating_sub(2) as u64 * CHUNK_SLOTS;
-        places / u64::from(THIN_RATIO) > self.retained.events
-    }
-
     /// The shapes of the thin chunks, by number.
     pub fn thin_chunks(&self) -> impl Iterator<Item = (u64, &Thin)> {
         self.chunks.iter().filter_map(|(number, chunk)| Some((*number, chunk.thin.as_deref()?)))

@@ -50,8 +50,7 @@ fn the_last_lanes_are_for_users_that_have_few() {
     let fresh = |user: &str, count: usize| vec![open(user, LaneTarget::Fresh); count];
     // A log that has not begun version 16 reserves nothing.
     opened(apply(&mut machine, 0, fresh("careless", LANES_MAX / 10 * 9 + 1)));
-    let begin = machine.begin_before(&open("careless", LaneTarget::Fresh)).unwrap();
-    apply(&mut machine, 0, vec![begin]);
+    apply(&mut machine, 0, vec![Command::BeginProtocol16]);
 
     let reply = apply(&mut machine, 0, fresh("careless", 1));
     let Reply::Rejected(why) = reply else { panic!("{reply:?}") };

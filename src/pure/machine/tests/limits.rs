@@ -108,7 +108,6 @@ fn a_removal_deletes_the_text_of_the_latest_failure_for_good() {
         } else {
             Command::Purge { proxy: PROXY, sequences: SeqRanges::from_iter([2]) }
         };
-        assert!(world.machine.gains_from_version_18(&removal));
         for (command, has_text) in
             [(Command::BeginProtocol18, true), (removal, false), (record, false)]
         {

@@ -146,7 +146,6 @@ fn a_replay_of_history_leaves_room_for_publishes() {
     let bytes = world.machine.channel(CHANNEL).unwrap().retained().bytes;
     world.apply(limit_bytes("q", "c", bytes)).unwrap();
     let seek = Command::Seek { proxy: PROXY, start: Start::All };
-    assert_eq!(world.machine.begin_before(&seek), Some(Command::BeginProtocol17));
     world.apply(seek).unwrap();
     assert_eq!(held(&world), bytes, "older members count the replay");
     world.apply(Command::BeginProtocol17).unwrap();

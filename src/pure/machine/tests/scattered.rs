@@ -98,13 +98,11 @@ fn the_stored_entry_and_snapshot_with_thin_chunks_are_read() {
 }
 
 #[test]
-fn only_scattered_events_ask_for_the_new_format() {
+fn events_that_were_scattered_earlier_are_thinned_when_level_14_begins() {
     let mut world = world();
     world.publish(200);
     (1..=100).for_each(|seq| world.settle(seq, Outcome::Acked));
-    assert!(!world.machine.gains_from_version_14());
     (101..=200).filter(|seq| seq % 8 > 0).for_each(|seq| world.settle(seq, Outcome::Acked));
-    assert!(world.machine.gains_from_version_14());
     world.apply(Command::BeginProtocol14).unwrap();
-    assert_eq!((world.machine.gains_from_version_14(), world.machine.encode()[4]), (false, 15));
+    assert_eq!(world.machine.encode()[4], 15);
 }

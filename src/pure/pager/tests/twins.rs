@@ -55,7 +55,7 @@ impl Leader {
     fn twin(settings: &[(QosKey, i64)], records_max: u64) -> Leader {
         let mut world = world_with(settings);
         world.apply(Command::BeginProtocol18).unwrap();
-        Leader::of(world, Budget { records_max, may_copy: true })
+        Leader::of(world, Budget { records_max })
     }
 
     fn proxy_of(&self, key: u64) -> Option<ProxyId> {
@@ -81,7 +81,7 @@ impl Leader {
                 log_time: self.now,
                 tasks: Vec::new(),
             };
-            let tasks = self.pager.run(round, true);
+            let tasks = self.pager.run(round);
             let before = (self.costs, actions.is_empty());
             for action in actions {
                 match action {

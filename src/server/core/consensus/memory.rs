@@ -10,13 +10,12 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 
 use super::member::MemberInfo;
-use super::peer::link::CallError;
 use super::peer::links::LinkKind;
 use super::peer::rpc::{Request, Response};
 use super::raft::config::RaftRuntime;
 use super::replica::Replica;
 use crate::core::intake::SourceId;
-use crate::core::machine::{Channel, Command, Machine, ProtocolLevel};
+use crate::core::machine::{Channel, Command};
 use crate::types::{Code, Rejection, limits};
 
 /// The pause between the leader's questions to the voters.
@@ -113,31 +112,22 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// Forgets expired ids, last values and history faster than the leader's regular sweep does.
     fn sweep_now(&self) {
-        let propose =
-            |command| self.enqueue(SourceId::Housekeeping.into(), command, Box::new(|_| ()));
-        if self.read(Machine::level) < ProtocolLevel::V18 && self.may_log(ProtocolLevel::V18) {
-            propose(Command::BeginProtocol18);
-        }
         let now = self.now();
         let channels: Vec<_> = self.read(|machine| {
             let old = machine.channels().filter(|channel| channel.has_old_history(now));
             old.take(limits::CHANNEL_SWEEP_MAX).map(Channel::id).collect()
         });
         if !channels.is_empty() {
-            propose(Command::TrimHistory { channels });
+            let trim = Command::TrimHistory { channels };
+            self.enqueue(SourceId::Housekeeping.into(), trim, Box::new(|_| ()));
         }
     }
 
     /// Why a voter is short, and how many records fit into its memory, as far as it says so.
     async fn ask_memory(&self, voter: MemberInfo) -> (Option<String>, Option<u64>) {
         let link = self.links().get(&voter.member, LinkKind::Heartbeat);
-        let mut answer = link.call(&Request::MemoryAndRecords, Vec::new(), self.patience()).await;
-        if matches!(answer, Err(CallError::Unspoken)) {
-            answer = link.call(&Request::Memory, Vec::new(), self.patience()).await;
-        }
-        let (why, records) = match answer {
-            Ok((Response::MemoryAndRecords(why, records), _)) => (why, records),
-            Ok((Response::Memory(why), _)) => (why, None),
+        let (why, records) = match link.call(&Request::Memory, Vec::new(), self.patience()).await {
+            Ok((Response::Memory(why, records), _)) => (why, records),
             _ => (None, None),
         };
         (why.map(|why| why.chars().take(ANSWER_CHARS_MAX).collect()), records)

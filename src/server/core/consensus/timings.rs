@@ -107,7 +107,7 @@ impl<E: RaftRuntime> TimingsPoll<E> {
         TimingsPoll { replica, links: BTreeMap::new() }
     }
 
-    /// The answers that arrive in time. Voters of an older protocol version give none.
+    /// The answers that arrive in time.
     pub async fn ask(&mut self) -> BTreeMap<NodeId, Timings> {
         let me = self.replica.me();
         let members = self.replica.members().into_iter();

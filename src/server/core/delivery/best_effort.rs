@@ -160,19 +160,7 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.common_version()
     }
 
-    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
-        self.cluster.check_version(since, feature)
-    }
-
-    fn may_record_leases(&self) -> bool {
-        self.cluster.may_record_leases()
-    }
-
-    fn may_record_jobs(&self) -> bool {
-        self.cluster.may_record_jobs()
-    }
-
-    fn page_budget(&self) -> Option<Budget> {
+    fn page_budget(&self) -> Budget {
         self.cluster.page_budget()
     }
 

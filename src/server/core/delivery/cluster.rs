@@ -7,13 +7,12 @@ use std::future::Future;
 use futures::future::BoxFuture;
 
 use super::MachinePair;
-use crate::core::consensus::{Prepare, needs_version};
-use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
+use crate::core::consensus::Prepare;
+use crate::core::machine::{Command, Machine, Reply};
 use crate::core::pager::{Budget, TaskEnd};
 use crate::types::{
     ChannelId, ClusterId, Code, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp,
 };
-use crate::wire::RECORDED_LEASES_SINCE;
 
 /// Called with a command's reply, or with the reason why it was not or may not have been applied.
 /// Must be quick.
@@ -43,27 +42,14 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// The newest protocol version that all members speak: commands of a later one are not submitted.
     fn common_version(&self) -> u16;
 
-    /// Refuses `feature` while a member speaks less than protocol version `since`.
-    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
-        match self.common_version() {
-            common if common < since => Err(needs_version(feature, since, "a member", common)),
-            _ => Ok(()),
-        }
-    }
-
     /// Whether all members are known to read lease records, or the log has commands of their version.
     fn may_record_leases(&self) -> bool {
-        self.common_version() >= RECORDED_LEASES_SINCE
+        true
     }
 
-    /// Whether all members are known to read job records.
-    fn may_record_jobs(&self) -> bool {
-        self.common_version() >= ProtocolLevel::V16.version()
-    }
-
-    /// What may stay in memory; `None` while no page may be sealed.
-    fn page_budget(&self) -> Option<Budget> {
-        None
+    /// What may stay in memory.
+    fn page_budget(&self) -> Budget {
+        Budget { records_max: u64::MAX }
     }
 
     /// The refusal of a command with events while memory is short. The log applies it by itself.

@@ -21,15 +21,14 @@ use super::confirmations::{Confirmations, ProposalInFlight};
 use super::outbox::Heads;
 use super::request::{ConsumerId, Request, SessionId};
 use crate::core::dispatch::{
-    Action, Attachment, ConsumerKey, Departure, Dispatcher, FilterJob, Mode, Pull, Settlement,
-    StateView, Terms,
+    Action, Attachment, ConsumerKey, Departure, Dispatcher, FilterJob, Mode, Settlement, StateView,
 };
 use crate::core::machine::{Command, Reply, Settle, SettlePart, Settled};
 use crate::support::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, Tenure, Timestamp, limits,
 };
-use crate::wire::{Backlog, Closed, Gap, PullDone, ServerMessage, SettleReported};
+use crate::wire::{Backlog, Closed, Gap, PullDone, ServerMessage};
 
 /// An action for the delivery task. Outputs must be carried out in order.
 #[derive(Debug, PartialEq)]
@@ -62,8 +61,6 @@ pub struct Driver {
     /// The proxy and filter revision of filter reports in flight, by token.
     filter_reports: BTreeMap<u64, (ProxyId, u64)>,
     filter_jobs: Vec<FilterJob>,
-    /// Whether all members read the commands of protocol version 14.
-    has_version_14: bool,
     /// The parts of the joined proposals in flight, by token.
     joined: BTreeMap<u64, Vec<unwanted::Part>>,
     /// Proxies to which a consumer attached, or from which one detached, since `take_active`.
@@ -107,7 +104,6 @@ impl Driver {
             holds: BTreeMap::new(),
             filter_reports: BTreeMap::new(),
             filter_jobs: Vec::new(),
-            has_version_14: false,
             joined: BTreeMap::new(),
             visited: BTreeSet::new(),
             next_token: first_token,
@@ -141,13 +137,10 @@ impl Driver {
                     let _ = self.dispatcher.credit(*key, events, bytes);
                 }
             }
-            Request::Pull { consumer, request, events_max, bytes_max, wait_ms } => {
-                let deadline = now.plus_millis(wait_ms);
-                let pull = Pull { request: request.into(), events_max, bytes_max, deadline };
-                self.pull(state, (consumer, request), (pull, Terms::default()), now);
-            }
-            Request::Settle { session, settle, lease } => {
-                self.settle(state, session, SettleReported::new(settle, lease), now);
+            Request::Claim { session, claim } => self.claim(state, session, claim, now),
+            Request::Pull { session, pull } => self.pull(state, session, pull, now),
+            Request::Settle { session, settlement } => {
+                self.settle(state, session, *settlement, now)
             }
             Request::Unreadable { consumer, proxy, sequences, bytes } => {
                 // A detached consumer has already returned its deliveries.
@@ -302,9 +295,7 @@ impl Driver {
             self.act_on_filter(action);
         }
         actions.into_iter().for_each(|action| self.act_or_defer(action, &deferred));
-        if self.has_version_14 {
-            self.join_unwanted(state, earlier);
-        }
+        self.join_unwanted(state, earlier);
         self.end_committing();
         std::mem::take(&mut self.outputs)
     }

@@ -12,7 +12,7 @@ use super::cron::BlockedSchedules;
 use super::driver::SessionUser;
 use super::jobs::DispatcherCall;
 use super::outbox::Outbox;
-use super::request::{ConsumerId, LeaseRequest, Request, SessionId, SessionKind};
+use super::request::{ConsumerId, Request, SessionId, SessionKind};
 use crate::core::consensus::Prepare;
 use crate::core::dispatch::{Departure, Explanation};
 use crate::core::machine::{Expectation, Transact, TransactionResult};
@@ -50,9 +50,8 @@ pub(super) enum TransactionKind {
 /// An input that is handled in order, through the bounded queue.
 pub(super) enum QueuedInput {
     Request(Request),
-    LeaseRequest(SessionId, LeaseRequest),
     /// Settlements and the pulls that follow them, to be handled in one round.
-    SettleAndPull(SessionId, Vec<LeaseRequest>),
+    SettleAndPull(Vec<Request>),
     Transact(SessionId, Box<Transact>, TransactionKind),
     Leave(SessionId, Departure),
     /// The session is about to leave through no fault of its client.
@@ -139,14 +138,9 @@ impl Handle {
         let _ = self.queued.send(QueuedInput::Request(request)).await;
     }
 
-    /// Like [`Handle::ask`], for a request of protocol version 14.
-    pub(crate) async fn ask_about_leases(&self, session: SessionId, request: LeaseRequest) {
-        self.enqueue(QueuedInput::LeaseRequest(session, request)).await;
-    }
-
     /// Like [`Handle::ask`], for settlements and pulls that are to share a log entry.
-    pub(crate) async fn settle_and_pull(&self, session: SessionId, requests: Vec<LeaseRequest>) {
-        self.enqueue(QueuedInput::SettleAndPull(session, requests)).await;
+    pub(crate) async fn settle_and_pull(&self, requests: Vec<Request>) {
+        self.enqueue(QueuedInput::SettleAndPull(requests)).await;
     }
 
     /// Like [`Handle::ask`], for a transaction. Answered by `Transacted`.

@@ -67,7 +67,7 @@ pub use handle::{Connection, Handle, ProxyStats, Stats};
 pub use jobs::committed_cancellation;
 pub use outbox::{Heads, Outbox, Outgoing};
 pub(crate) use quotas::held_bytes;
+pub(crate) use request::SessionKind;
 pub use request::{ConsumerId, Request, SessionId};
-pub(crate) use request::{LeaseRequest, SessionKind};
 pub use task::start;
 pub use transient::Transient;

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 
 use super::cluster::{Changes, Cluster, Done};
 use crate::core::consensus::{self, PageError, Prepare, ProposeError, RaftRuntime, Replica};
-use crate::core::machine::{Command, Machine, ProtocolLevel};
+use crate::core::machine::{Command, Machine};
 use crate::core::pager::{Budget, TaskEnd};
 use crate::types::{
     ChannelId, ClusterId, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
@@ -29,26 +29,8 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         Replica::common_version(self)
     }
 
-    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
-        Replica::check_version(self, since, feature)
-    }
-
-    fn may_record_leases(&self) -> bool {
-        // Records that were no longer kept current would still bind the next leader.
-        Replica::read(self, Machine::level) >= ProtocolLevel::V14
-            || self.may_log(ProtocolLevel::V14)
-    }
-
-    fn may_record_jobs(&self) -> bool {
-        self.may_log(ProtocolLevel::V16)
-    }
-
-    fn page_budget(&self) -> Option<Budget> {
-        let budget = || Budget {
-            records_max: self.records_max(),
-            may_copy: self.may_log(ProtocolLevel::V18),
-        };
-        self.may_log(ProtocolLevel::V17).then(budget)
+    fn page_budget(&self) -> Budget {
+        Budget { records_max: self.records_max() }
     }
 
     fn refuse_for_memory(&self, command: &Command) -> Option<Rejection> {

@@ -1,8 +1,8 @@
 //! The requests that sessions send to delivery.
 
 use crate::core::dispatch::{Attachment, Mode};
-use crate::types::{ConsumerIdentity, Lease, ProxyId, Seq};
-use crate::wire::{Claim, PullLeased, PullNamed, Settle, SettleReported, TouchDelivery};
+use crate::types::{ConsumerIdentity, ProxyId, Seq};
+use crate::wire::{Claim, PullNamed, Settle, SettleReported};
 
 /// A session of this node; never reused while the node runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,6 +18,8 @@ pub struct ConsumerId {
 /// A request to delivery. Answers arrive through the session's outbox.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Request {
+    /// Keeps the leases of a consumer that is about to attach. Not answered.
+    Claim { session: SessionId, claim: Claim },
     /// Deliver to this consumer from now on.
     Attach {
         consumer: ConsumerId,
@@ -31,10 +33,10 @@ pub enum Request {
     /// Grants a push consumer more credit.
     Credit { consumer: ConsumerId, events: u32, bytes: u64 },
     /// Requests events for a pull consumer. Answered by `PullDone`.
-    Pull { consumer: ConsumerId, request: u32, events_max: u32, bytes_max: u64, wait_ms: u64 },
+    Pull { session: SessionId, pull: PullNamed },
     /// Settles deliveries of this or an earlier tenure. Answered by `SettleConfirmed`, unless it
-    /// only extends leases. With `lease` it applies to that one delivery and is always answered.
-    Settle { session: SessionId, settle: Settle, lease: Option<Lease> },
+    /// only extends leases. With a lease it applies to that one delivery and is always answered.
+    Settle { session: SessionId, settlement: Box<SettleReported> },
     /// Deliveries whose payloads could not be read. Those of a durable proxy are tried again
     /// later, which is no failed attempt; the credit they took (`bytes` in all) goes back.
     Unreadable { consumer: ConsumerId, proxy: Option<ProxyId>, sequences: Vec<Seq>, bytes: u64 },
@@ -42,47 +44,11 @@ pub enum Request {
     Detach { consumer: ConsumerId },
 }
 
-/// A request of protocol version 14 or later. It keeps its order among the session's other requests.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) enum LeaseRequest {
-    /// Keeps the leases of a consumer that is about to attach. Not answered.
-    Claim(Claim),
-    /// Like [`Request::Pull`].
-    Pull(PullLeased),
-    /// The same, with an id or a worker.
-    NamedPull(PullNamed),
-    /// Like [`Request::Settle`] with a lease.
-    Touch(TouchDelivery),
-    /// Like [`Request::Settle`], with reasons or a worker's name.
-    Reported(Box<SettleReported>),
-}
-
-impl LeaseRequest {
-    /// Whether it is a pull that must not be answered before its leases are committed.
-    pub fn asks_to_commit(&self) -> bool {
-        match self {
-            LeaseRequest::Pull(leased) => leased.terms.commit,
-            LeaseRequest::NamedPull(named) => named.leased.terms.commit || named.id.is_some(),
-            _ => false,
-        }
-    }
-
-    /// Whether the answer is a `SettleConfirmed`.
-    pub fn is_confirmed(&self) -> bool {
-        match self {
-            LeaseRequest::Reported(of) => of.lease.is_some() || has_verdict(&of.settle),
-            other => matches!(other, LeaseRequest::Touch(_)),
-        }
-    }
-}
-
 /// Which leases of a session's consumers outlive the leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum SessionKind {
-    /// Those of pulled events. The client cannot claim pushed ones.
-    #[default]
-    Older,
     /// All of them.
+    #[default]
     Claiming,
     /// None: the client is a part of this leader, such as a webhook. A handover waits for the events
     /// that it has pulled.
@@ -92,8 +58,8 @@ pub(crate) enum SessionKind {
 impl Request {
     /// Whether the answer is a `SettleConfirmed`.
     pub fn is_confirmed(&self) -> bool {
-        let Request::Settle { settle, lease, .. } = self else { return false };
-        lease.is_some() || has_verdict(settle)
+        let Request::Settle { settlement, .. } = self else { return false };
+        settlement.lease.is_some() || has_verdict(&settlement.settle)
     }
 }
 

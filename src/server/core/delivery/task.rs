@@ -12,23 +12,20 @@ use super::driver::{Driver, Output, SessionUser};
 use super::handle::TransactionKind;
 use super::handle::{Handle, QueuedInput, Shared, Stats, UrgentInput};
 use super::outbox::Outbox;
-use super::request::{LeaseRequest, Request, SessionId, SessionKind};
+use super::request::{Request, SessionId, SessionKind};
 use super::sweep::Sweep;
 use super::{cron, filter_job, pages};
 use crate::core::dispatch::{Departure, Explanation, FilterJobResult};
 use crate::core::intake::SourceId;
-use crate::core::machine::{Command, Machine, Reply, Transact, TransactionResult};
+use crate::core::machine::{Command, Reply, Transact, TransactionResult};
 use crate::core::pager::{PagePlace, Pager, TaskEnd};
 use crate::support::env::Runtime;
 use crate::support::log::info;
 use crate::support::planted::{Bug, planted};
 use crate::types::{ChannelId, ProxyId, Rejection, Seq, Tenure, Timestamp, limits};
-use crate::wire::{DELAYS_SINCE, LeaseRule, PullNamed, RECORDED_LEASES_SINCE};
 
 /// Requests taken before the next poll.
 const ROUND_REQUESTS: usize = 1024;
-/// How often the members' versions are checked for whether leases may be recorded.
-const VERSION_CHECK_MS: u64 = 100;
 
 /// Starts the delivery task of a node. It ends when every handle is gone.
 pub fn start<C: Cluster, E: Runtime>(cluster: C, env: E) -> Handle {
@@ -58,8 +55,6 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         kinds: BTreeMap::new(),
         handovers: 0,
         handover_waiters: Vec::new(),
-        version_check: Timestamp(0),
-        has_promised_commit: false,
         driver: None,
         overtaken: false,
         next_token: 1,
@@ -106,10 +101,6 @@ struct Task<C: Cluster, E> {
     /// The handovers that are under way, and those of them that wait until the node is ready.
     handovers: usize,
     handover_waiters: Vec<oneshot::Sender<()>>,
-    /// When the members' versions are checked next.
-    version_check: Timestamp,
-    /// Whether a pull that asks for committed leases has been accepted in this tenure.
-    has_promised_commit: bool,
     /// Set while this node serves.
     driver: Option<Driver>,
     /// The machine has applied a later tenure, so another leader delivers now.
@@ -219,8 +210,6 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 driver.begin_handover(now);
             }
         }
-        self.has_promised_commit = false;
-        self.check_versions();
         self.overtaken = false;
         // Reading the state drops the best-effort events of the previous tenure.
         self.cluster.read_pair(|_| ());
@@ -228,23 +217,6 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.pager = Pager::new(self.cluster.now());
         self.has_schedule_timer = false;
         self.shared.set_subscribers(BTreeMap::new());
-    }
-
-    /// Whether leases are recorded. A promise holds whichever member comes back later.
-    fn may_record_leases(&self) -> bool {
-        self.has_promised_commit || self.cluster.may_record_leases()
-    }
-
-    /// Lets the driver record leases and jobs if all members can read the records.
-    fn check_versions(&mut self) {
-        let (is_on, now) = (self.may_record_leases(), self.cluster.now());
-        let Some(driver) = &mut self.driver else { return };
-        let has_jobs = self.cluster.may_record_jobs();
-        self.cluster.read_pair(|machines| {
-            driver.set_recording(&machines, is_on, now);
-            driver.set_job_recording(&machines, has_jobs);
-        });
-        self.version_check = now.plus_millis(VERSION_CHECK_MS);
     }
 
     fn notice(&mut self, notice: UrgentInput) {
@@ -275,7 +247,6 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             UrgentInput::BeginHandover(waiter) => {
                 self.handovers += 1;
                 self.handover_waiters.push(waiter);
-                self.check_versions();
                 self.driver.iter_mut().for_each(|driver| driver.begin_handover(self.cluster.now()));
             }
             UrgentInput::EndHandover => {
@@ -353,10 +324,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         }
         match ask {
             QueuedInput::Request(request) => self.request(request),
-            QueuedInput::LeaseRequest(session, request) => self.lease_request(session, request),
-            QueuedInput::SettleAndPull(session, requests) => {
-                self.settle_and_pull(session, requests)
-            }
+            QueuedInput::SettleAndPull(requests) => self.settle_and_pull(requests),
             QueuedInput::Transact(session, transact, kind) => {
                 self.transact(session, transact, kind)
             }
@@ -457,8 +425,19 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             Request::Attach { consumer, .. } if !self.outboxes.contains_key(&consumer.session) => {
                 return;
             }
-            // Its session was dropped, so it is no longer known whose deliveries it may settle.
-            Request::Settle { session, .. } if !self.outboxes.contains_key(session) => return,
+            // Its session was dropped, so it is no longer known which user asks.
+            Request::Claim { session, .. }
+            | Request::Pull { session, .. }
+            | Request::Settle { session, .. }
+                if !self.outboxes.contains_key(session) =>
+            {
+                return;
+            }
+            Request::Claim { session, .. }
+                if self.kinds.get(session) == Some(&SessionKind::Internal) =>
+            {
+                return;
+            }
             Request::Attach { .. } | Request::Detach { .. } => true,
             _ => false,
         };
@@ -480,41 +459,14 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         }
     }
 
-    fn lease_request(&mut self, session: SessionId, mut request: LeaseRequest) {
-        if let LeaseRequest::NamedPull(named) = &mut request {
-            // An older leader would take a recorded id for a consumer that never claims its leases.
-            named.id = named.id.filter(|_| self.cluster.common_version() >= PullNamed::SINCE);
-            // It would also give the events of a batch to several consumers.
-            if named.rule == LeaseRule::Strict && self.cluster.common_version() < PullNamed::SINCE {
-                named.rule = LeaseRule::Native;
-            }
-        }
-        let now = self.cluster.now();
-        // A member that this node has not met does not count: no worker could start while it is down.
-        let is_first_promise = !self.has_promised_commit
-            && request.asks_to_commit()
-            && self.cluster.common_version() >= RECORDED_LEASES_SINCE;
-        self.has_promised_commit |= is_first_promise;
-        if is_first_promise || self.version_check <= now {
-            self.check_versions();
-        }
-        // A session without a kind has been dropped.
-        let (Some(driver), Some(kind)) = (&mut self.driver, self.kinds.get(&session)) else {
-            return;
-        };
-        if *kind != SessionKind::Internal || !matches!(request, LeaseRequest::Claim(_)) {
-            self.cluster
-                .read_pair(|machines| driver.lease_request(&machines, session, request, now));
-        }
-    }
-
-    fn settle_and_pull(&mut self, session: SessionId, requests: Vec<LeaseRequest>) {
+    fn settle_and_pull(&mut self, requests: Vec<Request>) {
         for request in requests {
-            if let (Some(driver), LeaseRequest::Reported(of)) = (&mut self.driver, &request) {
-                driver.dispatcher_mut().settle_with_records(of.settle.proxy);
+            if let (Some(driver), Request::Settle { settlement, .. }) = (&mut self.driver, &request)
+            {
+                driver.dispatcher_mut().settle_with_records(settlement.settle.proxy);
                 self.has_awaited_settlement = true;
             }
-            self.lease_request(session, request);
+            self.request(request);
         }
     }
 
@@ -556,9 +508,6 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
 
     fn round(&mut self) {
         let now = self.cluster.now();
-        if self.version_check <= now {
-            self.check_versions();
-        }
         let Some(driver) = &mut self.driver else { return };
         let mut has_schedules = false;
         let outputs = self.cluster.read_pair(|machines| {
@@ -599,15 +548,8 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         self.seal_and_load(now);
         if self.sweep.due() <= now {
             let active = || self.driver.as_mut().map(Driver::take_active).unwrap_or_default();
-            let mut commands =
+            let commands =
                 self.cluster.read_pair(|machines| self.sweep.commands(&machines, active, now));
-            if self.cluster.read(Machine::gains_from_version_14) && self.cluster.may_record_leases()
-            {
-                commands.push(Command::BeginProtocol14);
-            }
-            if self.cluster.read(Machine::gains_from_version_16) {
-                commands.push(Command::BeginProtocol16);
-            }
             for command in commands {
                 self.cluster.submit(SourceId::Housekeeping.into(), command, Box::new(log_expired));
             }
@@ -651,25 +593,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     // The task may have ended meanwhile.
                     let _ = completions.send(Completion::Proposal(token, outcome));
                 };
-                match command {
-                    // Older nodes cannot read this command: the delay lasts only as long as this
-                    // leader.
-                    Command::Delay { .. } if self.cluster.common_version() < DELAYS_SINCE => {
-                        done(Ok(Reply::Done))
-                    }
-                    // An older node has joined since the last check.
-                    Command::RecordJobs { .. } if !self.cluster.may_record_jobs() => {
-                        done(Err(self.cluster.not_serving()))
-                    }
-                    Command::RecordLeases { .. } | Command::SettleUnwanted(_)
-                        if !self.may_record_leases() =>
-                    {
-                        done(Err(self.cluster.not_serving()))
-                    }
-                    _ => {
-                        self.cluster.submit(SourceId::Proxy(proxy).into(), command, Box::new(done))
-                    }
-                }
+                self.cluster.submit(SourceId::Proxy(proxy).into(), command, Box::new(done));
             }
         }
     }

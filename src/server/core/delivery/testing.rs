@@ -74,7 +74,7 @@ impl FakeCluster {
 
     /// Begins and serves another tenure.
     pub fn begin_tenure(&self) {
-        self.apply(Command::BeginTenure { node: NodeId(1) });
+        self.apply_entry(crate::core::consensus::tenure_commands(NodeId(1)));
         let tenure = self.0.machines.lock().machine.tenure();
         self.0.tenure.set(Some(tenure));
     }
@@ -86,12 +86,16 @@ impl FakeCluster {
 
     /// Applies a command now, whatever is held.
     pub fn apply(&self, command: Command) -> Reply {
+        self.apply_entry(vec![command])
+    }
+
+    /// Applies these commands as one entry, and returns the reply to the first.
+    fn apply_entry(&self, commands: Vec<Command>) -> Reply {
         let mut machines = self.0.machines.lock();
         machines.index += 1;
         let (index, tenure, stamp) = (machines.index, machines.machine.tenure(), self.now());
-        machines.keep_payloads(&command, stamp);
-        let replies =
-            machines.machine.apply_batch(index, &Batch { tenure, stamp, commands: vec![command] });
+        machines.keep_payloads(&commands[0], stamp);
+        let replies = machines.machine.apply_batch(index, &Batch { tenure, stamp, commands });
         let touched = machines.machine.take_touched();
         machines.dirty.extend(touched);
         drop(machines);

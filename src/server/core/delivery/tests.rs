@@ -9,10 +9,13 @@ use super::{Cluster, ConsumerId, MachinePair, Request, SessionId};
 use crate::core::dispatch::{Attachment, Departure, Mode};
 use crate::core::machine::{Command, LaneTarget, Publish, Reply, Target};
 use crate::types::{
-    Code, ConsumerIdentity, Name, Opener, Outcome, ProxyId, Qos, QosKey, Rejection, Seq, SeqRange,
-    SeqRanges, Start, limits,
+    Code, ConsumerIdentity, Lease, Name, Opener, Outcome, ProxyId, Qos, QosKey, Rejection, Seq,
+    SeqRange, SeqRanges, Start, limits,
 };
-use crate::wire::{Nack, ServerMessage, Settle, SettleConfirmed, Terminate};
+use crate::wire::{
+    LeaseTerms, Nack, Pull, PullLeased, PullNamed, ServerMessage, Settle, SettleConfirmed,
+    SettleReported, Terminate,
+};
 
 mod best_effort;
 mod consumers;
@@ -26,6 +29,21 @@ mod users;
 
 const SESSION: SessionId = SessionId(1);
 const PUSH: Mode = Mode::Push { events: 100, bytes: 1 << 20 };
+
+fn plain_pull(
+    consumer: ConsumerId,
+    request: u32,
+    (events_max, bytes_max): (u32, u64),
+    wait_ms: u64,
+) -> Request {
+    let pull = Pull { request, consumer: consumer.handle, events_max, bytes_max, wait_ms };
+    let pull = PullNamed::new(PullLeased::new(pull, LeaseTerms::default()), None, None);
+    Request::Pull { session: consumer.session, pull }
+}
+
+fn settlement(session: SessionId, settle: Settle, lease: Option<Lease>) -> Request {
+    Request::Settle { session, settlement: Box::new(SettleReported::new(settle, lease)) }
+}
 
 /// Why a command is refused, if it is.
 type Refuse = fn(&Command) -> Option<Code>;
@@ -146,7 +164,7 @@ impl Rig {
     }
 
     fn settle(&mut self, settle: Settle) {
-        self.ask(Request::Settle { session: SESSION, settle, lease: None });
+        self.ask(settlement(SESSION, settle, None));
     }
 }
 
@@ -284,7 +302,7 @@ fn who_pulls_and_comes_back_speaks_for_what_it_had() {
     let wait_ms = limits::PULL_WAIT_MS_MAX;
     let pull = |session, request, events_max| {
         let consumer = ConsumerId { session: SessionId(session), handle: 7 };
-        Request::Pull { consumer, request, events_max, bytes_max: 1 << 20, wait_ms }
+        plain_pull(consumer, request, (events_max, 1 << 20), wait_ms)
     };
     rig.attach(1, Attachment::Durable(proxy), Mode::Pull);
     rig.ask(pull(1, 1, 1));
@@ -297,7 +315,7 @@ fn who_pulls_and_comes_back_speaks_for_what_it_had() {
     let consumer = ConsumerId { session: SessionId(2), handle: 7 };
     let session = SessionId(2);
     let said = Settle { nacks: vec![nack()], ..settle(1, proxy, &[]) };
-    rig.ask(Request::Settle { session, settle: said, lease: None });
+    rig.ask(settlement(session, said, None));
     rig.ask(pull(consumer.session.0, 2, 9));
     assert_eq!(rig.run().0, [(2, 2, 1)]);
     rig.settle(Settle { nacks: vec![nack()], ..settle(1, proxy, &[]) });
@@ -346,13 +364,7 @@ fn what_was_pulled_stays_leased_when_the_puller_goes_and_counts_when_it_fails() 
     let consumer = ConsumerId { session: SESSION, handle: 7 };
     for delivery in [1, 2] {
         rig.attach(1, Attachment::Durable(proxy), Mode::Pull);
-        let pull = |request| Request::Pull {
-            consumer,
-            request,
-            events_max: 1,
-            bytes_max: 1000,
-            wait_ms: 0,
-        };
+        let pull = |request| plain_pull(consumer, request, (1, 1000), 0);
         rig.ask(pull(1));
         assert_eq!(rig.run().0, [(1, 1, delivery)]);
         rig.ask(Request::Detach { consumer });
@@ -391,13 +403,7 @@ fn pulls_end_full_or_at_their_deadline_and_bad_ones_fail() {
     rig.publish(&["a", "b", "c"]);
     rig.attach(1, Attachment::Durable(proxy), Mode::Pull);
     let consumer = ConsumerId { session: SESSION, handle: 7 };
-    let pull = |request, wait_ms| Request::Pull {
-        consumer,
-        request,
-        events_max: 2,
-        bytes_max: 1000,
-        wait_ms,
-    };
+    let pull = |request, wait_ms| plain_pull(consumer, request, (2, 1000), wait_ms);
     rig.ask(pull(1, 0));
     rig.ask(pull(2, 0));
     rig.ask(pull(3, 50));

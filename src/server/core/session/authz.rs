@@ -271,8 +271,7 @@ fn decide(
     }
 }
 
-/// Refuses a lane of `@system`, and that name for anything but a channel. The machine would refuse too
-/// late: an older node cannot read a log entry with that name.
+/// Refuses a lane of `@system`, and that name for anything but a channel.
 fn check_system(message: &ClientMessage) -> Result<(), Rejection> {
     let (name, admin) = match message {
         ClientMessage::OpenLane(open) if open.channel.is_system() => {

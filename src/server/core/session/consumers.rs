@@ -3,17 +3,18 @@
 use super::moves::AttachedProxy;
 use super::protocol::{Effect, Pending, Session, unexpected, unknown_channel};
 use super::subscriber_limit::SubscriberPermit;
-use super::view::{ChannelView, View, check_version};
+use super::view::{ChannelView, View};
+use crate::core::access::Principal;
 use crate::core::delivery::{ConsumerId, Request};
 use crate::core::dispatch::{Attachment, Mode};
 use crate::core::filter;
 use crate::core::machine::{Command, Reply, is_of_bridge};
 use crate::types::{
-    ChannelId, Code, ConsumerIdentity, Lease, MemberCluster, ProxyId, Rejection, Start, limits,
+    ChannelId, Code, ConsumerIdentity, MemberCluster, ProxyId, Rejection, Start, limits,
 };
 use crate::wire::{
-    Attach, AttachTarget, Attached, Closed, Credit, FILTERS_SINCE, FlowMode, Moved, Nack, Pull,
-    Settle, SettleConfirmed,
+    Attach, AttachTarget, Attached, Closed, Credit, FlowMode, LeaseTerms, Moved, Nack, Pull,
+    PullNamed, Settle, SettleConfirmed, SettleReported,
 };
 
 /// A consumer as its session sees it.
@@ -101,7 +102,9 @@ impl Session {
             let message = "a consumer cannot set dead_letter_channel when it attaches".into();
             return refuse(Code::InvalidQos, message, "set it with `proxy create` or `qos set`");
         }
-        self.check_filter(&attach.target, view)?;
+        let (AttachTarget::Volatile { types, .. } | AttachTarget::Durable { types, .. }) =
+            &attach.target;
+        filter::check(types)?;
         let channel = view.channel(&attach.channel);
         let channel = channel.ok_or_else(|| unknown_channel(&attach.channel))?;
         if self.params.member.is_none()
@@ -133,24 +136,6 @@ impl Session {
             })?;
         }
         Ok(channel)
-    }
-
-    /// Checks a filter, and that the connection and all members know what the target asks for.
-    fn check_filter(&self, target: &AttachTarget, view: &impl View) -> Result<(), Rejection> {
-        let (types, newest) = match target {
-            AttachTarget::Volatile { types, .. } => (types, None),
-            AttachTarget::Durable { types, qos, .. } => (types, qos.newest_property()),
-        };
-        let property = newest.unwrap_or((0, ""));
-        let filter_since = types.filter().map_or(0, |_| FILTERS_SINCE);
-        for (since, feature) in [(filter_since, "a filter"), property] {
-            if since > 0 {
-                view.check_version(since, feature)?;
-                check_version(self.params.version, since, feature)?;
-            }
-        }
-        filter::check(types)?;
-        filter::check_versions(types, &|since, feature| view.check_version(since, feature))
     }
 
     /// Enforces `max_consumers`. A resuming subscriber is always admitted, because its previous
@@ -285,17 +270,21 @@ impl Session {
         self.effect(Effect::Ask(Request::Credit { consumer, events, bytes }));
     }
 
-    pub(super) fn pull(&mut self, pull: Pull) {
-        let Pull { request, consumer, events_max, bytes_max, wait_ms } = pull;
-        if let Err(rejection) = self.check_pull(&pull) {
-            return self.fail(request, rejection);
+    /// Checks a pull and passes it on.
+    pub(super) fn pull(&mut self, mut pull: PullNamed, principal: &Principal) {
+        // So that nobody gets another's deliveries by using the same id.
+        pull.id = match principal {
+            Principal::User(user) => pull.id.map(|id| user.scoped_client(id)),
+            Principal::Cluster(_) => None,
+            Principal::Root | Principal::Node => pull.id,
+        };
+        match self.check_pull(&pull.leased.pull).and(pull.leased.terms.check()) {
+            Ok(_) => self.effect(Effect::Ask(Request::Pull { session: self.id, pull })),
+            Err(rejection) => self.fail(pull.leased.pull.request, rejection),
         }
-        let consumer = self.consumer_id(consumer);
-        let ask = Request::Pull { consumer, request, events_max, bytes_max, wait_ms };
-        self.effect(Effect::Ask(ask));
     }
 
-    pub(super) fn check_pull(&self, pull: &Pull) -> Result<(), Rejection> {
+    fn check_pull(&self, pull: &Pull) -> Result<(), Rejection> {
         let bad = |message: String, hint: String| {
             Err(Rejection::new(Code::BadRequest, message).hint(hint))
         };
@@ -329,14 +318,16 @@ impl Session {
         Ok(())
     }
 
-    /// Checks a settlement and passes it on. With `lease` it applies to that one delivery.
-    pub(super) fn settle(&mut self, settle: Settle, lease: Option<Lease>) {
-        match check_settle(&settle, lease.is_some()) {
-            Ok(()) => {
-                let session = self.id;
-                self.effect(Effect::Ask(Request::Settle { session, settle, lease }));
+    /// Checks a settlement and passes it on.
+    pub(super) fn settle(&mut self, settlement: SettleReported) {
+        let mut terms = LeaseTerms::default();
+        terms.length_ms = settlement.length_ms;
+        match check_settle(&settlement.settle, settlement.lease.is_some()).and(terms.check()) {
+            Ok(_) => {
+                let (session, settlement) = (self.id, Box::new(settlement));
+                self.effect(Effect::Ask(Request::Settle { session, settlement }));
             }
-            Err(rejection) => self.refuse_settle(&settle, rejection),
+            Err(rejection) => self.refuse_settle(&settlement.settle, rejection),
         }
     }
 
@@ -369,7 +360,7 @@ fn check_credit(events: u32, bytes: u64) -> Result<(), Rejection> {
     Err(Rejection::new(Code::BadRequest, message).hint(hint))
 }
 
-pub(super) fn check_settle(settle: &Settle, of_one: bool) -> Result<(), Rejection> {
+fn check_settle(settle: &Settle, of_one: bool) -> Result<(), Rejection> {
     let bad =
         |message: String, hint: String| Err(Rejection::new(Code::BadRequest, message).hint(hint));
     let named = (settle.nacks.iter().map(|n| &n.sequences))

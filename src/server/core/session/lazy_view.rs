@@ -110,17 +110,9 @@ impl<C: Cluster> View for LazyView<'_, C> {
         Ok(supply)
     }
 
-    fn common_version(&self) -> u16 {
-        self.cluster.common_version()
-    }
-
     fn has_interest(&self, channel: ChannelId) -> bool {
         self.delivery.has_subscribers(channel)
             || self.cluster.read(|machine| MachineView(machine).has_interest(channel))
-    }
-
-    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
-        self.cluster.check_version(since, feature)
     }
 
     fn first_proxy_id(&self, channel: ChannelId, name: &Name) -> Option<ProxyId> {

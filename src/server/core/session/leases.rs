@@ -1,14 +1,10 @@
-//! Checks the messages that claim leases or choose their length, and passes them on.
+//! Checks claims of leases, and settlements that share a commit with the next pulls.
 
-use super::consumers::check_settle;
-use super::protocol::{Session, Step};
+use super::protocol::{Effect, Session};
 use super::view::View;
-use crate::core::access::Principal;
-use crate::core::delivery::LeaseRequest;
+use crate::core::delivery::Request;
 use crate::types::{Code, Rejection, limits};
-use crate::wire::{
-    Claim, LeaseTerms, PullLeased, PullNamed, SettleAndPull, SettleReported, TouchDelivery,
-};
+use crate::wire::{Claim, SettleAndPull};
 
 impl Session {
     /// A claim has no answer, so one beyond the limits ends the session. Each consumer claims once.
@@ -22,37 +18,7 @@ impl Session {
         }
         let has_room = self.claims.len() < limits::CONSUMERS_PER_SESSION_MAX;
         if has_room && self.claims.insert(claim.identity.consumer) {
-            self.step(Step::Ask(LeaseRequest::Claim(claim)));
-        }
-    }
-
-    pub(super) fn pull_leased(&mut self, leased: PullLeased) {
-        match self.check_pull(&leased.pull).and(leased.terms.check()) {
-            Ok(_) => self.step(Step::Ask(LeaseRequest::Pull(leased))),
-            Err(rejection) => self.fail(leased.pull.request, rejection),
-        }
-    }
-
-    pub(super) fn pull_named(&mut self, mut named: PullNamed, principal: &Principal) {
-        // So that nobody gets another's deliveries by using the same id.
-        named.id = match principal {
-            Principal::User(user) => named.id.map(|id| user.scoped_client(id)),
-            Principal::Cluster(_) => None,
-            Principal::Root | Principal::Node => named.id,
-        };
-        let PullLeased { pull, terms, .. } = named.leased;
-        match self.check_pull(&pull).and(terms.check()) {
-            Ok(_) => self.step(Step::Ask(LeaseRequest::NamedPull(named))),
-            Err(rejection) => self.fail(pull.request, rejection),
-        }
-    }
-
-    pub(super) fn settle_reported(&mut self, reported: SettleReported) {
-        let mut terms = LeaseTerms::default();
-        terms.length_ms = reported.length_ms;
-        match check_settle(&reported.settle, reported.lease.is_some()).and(terms.check()) {
-            Ok(_) => self.step(Step::Ask(LeaseRequest::Reported(Box::new(reported)))),
-            Err(rejection) => self.refuse_settle(&reported.settle, rejection),
+            self.effect(Effect::Ask(Request::Claim { session: self.id, claim }));
         }
     }
 
@@ -64,30 +30,21 @@ impl Session {
             let hint = format!("send at most {} of each", SettleAndPull::PARTS_MAX);
             return self.close(Rejection::new(Code::BadRequest, message).hint(hint));
         }
-        let first = self.steps.len();
+        let first = self.effects.len();
         both.settlements.into_iter().for_each(|part| self.on_message(part.into(), view));
         both.pulls.into_iter().for_each(|part| self.on_message(part.into(), view));
         let mut requests = Vec::new();
-        for step in self.steps.split_off(first) {
-            match step {
-                Step::Ask(request) => requests.push(request),
-                refusal => self.steps.push(refusal),
+        for effect in self.effects.split_off(first) {
+            match effect {
+                Effect::Ask(request) => requests.push(request),
+                refusal => self.effects.push(refusal),
             }
         }
-        self.step(Step::SettleAndPull(requests));
+        self.effect(Effect::SettleAndPull(requests));
     }
 
     /// Whether the last message may have many answers. The outbox must count them before more is read.
     pub(super) fn ends_burst(&self) -> bool {
-        matches!(self.steps.last(), Some(Step::SettleAndPull(_)))
-    }
-
-    pub(super) fn touch(&mut self, touch: TouchDelivery) {
-        let (settle, mut terms) = (&touch.delivery.settle, LeaseTerms::default());
-        terms.length_ms = Some(touch.length_ms);
-        match check_settle(settle, true).and(terms.check()) {
-            Ok(_) => self.step(Step::Ask(LeaseRequest::Touch(touch))),
-            Err(rejection) => self.refuse_settle(settle, rejection),
-        }
+        matches!(self.effects.last(), Some(Effect::SettleAndPull(_)))
     }
 }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use aqueduct_client::unstable::BRIDGE_UPDATES_SINCE;
-
 use crate::types::limits;
 
 /// The interval of checks for silence, and of signs of life.
@@ -13,30 +11,16 @@ const INTERVAL: Duration = Duration::from_millis(limits::SIGN_OF_LIFE_MS);
 pub(super) const BRIDGE_SILENCE_MS: u64 = 1_250;
 
 /// The state of one connection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Liveness {
     /// Silence is counted in checks and not in time, so that a stall of this node does not count.
     silent_checks: u64,
-    /// The silence that says nothing about a client of this version.
-    usual_silence_ms: u64,
     next_check: Duration,
     /// While a frame is incomplete: when it began, or when the client was last told so.
     receiving_since: Option<Duration>,
 }
 
 impl Liveness {
-    /// For a connection of this protocol version. An older client sends nothing while it receives.
-    pub fn new(version: u16) -> Liveness {
-        let usual_silence_ms =
-            if version >= BRIDGE_UPDATES_SINCE { 0 } else { limits::SESSION_STALL_MS };
-        Liveness {
-            silent_checks: 0,
-            usual_silence_ms,
-            next_check: Duration::ZERO,
-            receiving_since: None,
-        }
-    }
-
     /// Records that a frame is complete, or that the session does not read.
     pub fn heard(&mut self) {
         self.silent_checks = 0;
@@ -72,7 +56,7 @@ impl Liveness {
 
     /// Whether the checks have found the client silent for at least this long.
     pub fn is_silent_for(&self, silence_ms: u64) -> bool {
-        self.silent_checks > silence_ms.max(self.usual_silence_ms) / limits::SIGN_OF_LIFE_MS
+        self.silent_checks > silence_ms / limits::SIGN_OF_LIFE_MS
     }
 }
 
@@ -81,8 +65,8 @@ mod tests {
     use super::*;
 
     /// The time at which a client counts as silent, with a check every `step`.
-    fn silent_at(version: u16, step: Duration) -> Duration {
-        let mut liveness = Liveness::new(version);
+    fn silent_at(step: Duration) -> Duration {
+        let mut liveness = Liveness::default();
         (0..)
             .map(|nth| step * nth)
             .find(|now| liveness.check(*now) && liveness.is_silent_for(BRIDGE_SILENCE_MS))
@@ -90,15 +74,14 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_counted_in_checks_and_an_older_client_gets_more() {
-        assert_eq!(silent_at(15, INTERVAL / 5), Duration::from_millis(1_250));
-        assert_eq!(silent_at(14, INTERVAL), Duration::from_secs(15));
-        assert_eq!(silent_at(15, Duration::from_secs(60)), Duration::from_secs(300));
+    fn silence_is_counted_in_checks() {
+        assert_eq!(silent_at(INTERVAL / 5), Duration::from_millis(1_250));
+        assert_eq!(silent_at(Duration::from_secs(60)), Duration::from_secs(300));
     }
 
     #[test]
     fn a_slow_frame_is_no_silence_and_its_sender_is_told_at_intervals() {
-        let mut liveness = Liveness::new(15);
+        let mut liveness = Liveness::default();
         let told = (0..100).map(|nth| INTERVAL / 5 * nth).filter(|now| {
             liveness.check(*now);
             assert!(!liveness.is_silent_for(BRIDGE_SILENCE_MS));

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::view::{
     ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
-    check_version,
 };
 use crate::core::access::Principal;
 use crate::core::machine::{Lane, Machine};
@@ -12,7 +11,7 @@ use crate::types::{
     ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, QosKey, Rejection, Seq, Side,
     Timestamp, TokenDigest,
 };
-use crate::wire::{LaneTarget, OpenLane, PROTOCOL_VERSION};
+use crate::wire::{LaneTarget, OpenLane};
 
 /// A [`View`] of one machine, at that machine's time.
 pub struct MachineView<'a>(pub &'a Machine);
@@ -129,15 +128,6 @@ impl View for MachineView<'_> {
 
     fn supply(&self, lane: LaneId) -> Result<LaneQos, Rejection> {
         self.0.supply(lane)
-    }
-
-    /// A bare machine has no members to consider. Sessions of a node ask their cluster instead.
-    fn common_version(&self) -> u16 {
-        PROTOCOL_VERSION
-    }
-
-    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
-        check_version(self.common_version(), since, feature)
     }
 
     fn has_interest(&self, channel: ChannelId) -> bool {

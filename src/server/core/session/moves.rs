@@ -57,8 +57,8 @@ impl AttachedProxy {
     }
 }
 
-/// The reason for closing a consumer whose proxy was moved. Only older clients show it.
+/// The reason for closing a consumer whose proxy was moved. The library attaches again, and does not show it.
 pub(super) fn moved_error() -> Rejection {
     Rejection::new(Code::UnknownProxy, "it was moved to another position by `proxy seek`")
-        .hint("subscribe again to continue from there; a newer client does that by itself")
+        .hint("subscribe again to continue from there")
 }

@@ -16,19 +16,20 @@ use super::supplier_limit::SupplierKey;
 use super::suppliers::Suppliers;
 use super::view::View;
 use crate::core::access::{Need, Principal};
-use crate::core::delivery::{LeaseRequest, Request, SessionId};
+use crate::core::delivery::{Request, SessionId};
 use crate::core::machine::{Command, Reply};
 use crate::types::{
     ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Tenure, TokenDigest,
     advice, limits,
 };
-use crate::wire::{Attach, ClientMessage, Failed, Goodbye, Pong, ServerMessage, TransactIf};
+use crate::wire::{
+    Attach, ClientMessage, Failed, Goodbye, LeaseTerms, Pong, PullLeased, PullNamed, ServerMessage,
+    SettleReported, TransactIf,
+};
 
 /// The parameters that the handshake fixes for a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionParams {
-    /// The protocol version spoken.
-    pub version: u16,
     /// The cluster of this node.
     pub home: ClusterId,
     /// Largest event taken, in bytes.
@@ -72,19 +73,8 @@ pub struct Session {
     pub(super) is_bridge: bool,
     /// Set once the client has asked for the members.
     pub(super) member_watch: Option<MemberWatch>,
-    pub(super) steps: Vec<Step>,
+    pub(super) effects: Vec<Effect>,
     closed: bool,
-}
-
-/// An [`Effect`], or a request that the released list of effects lacks.
-#[derive(Debug, PartialEq)]
-pub(super) enum Step {
-    Effect(Effect),
-    Ask(LeaseRequest),
-    /// Pass these to delivery as one input.
-    SettleAndPull(Vec<LeaseRequest>),
-    /// Check a transaction, and pass it to delivery.
-    Transact(Box<TransactIf>, Principal),
 }
 
 /// An action for the session's task. Effects must be carried out in order.
@@ -94,6 +84,10 @@ pub enum Effect {
     Propose { command: Command, pending: Pending },
     /// Send a request to the delivery task.
     Ask(Request),
+    /// Send these requests to the delivery task as one input.
+    SettleAndPull(Vec<Request>),
+    /// Check a transaction, and pass it to delivery.
+    Transact(Box<TransactIf>, Principal),
     /// Send a message to the client.
     Send(ServerMessage),
     /// Send the reason to the client and end the session. No effect follows.
@@ -157,7 +151,7 @@ impl Session {
             has_hung_up: false,
             is_bridge: false,
             member_watch: None,
-            steps: Vec::new(),
+            effects: Vec::new(),
             closed: false,
         }
     }
@@ -185,10 +179,10 @@ impl Session {
             ClientMessage::Publish(publish) => self.publish(publish, member, view),
             ClientMessage::Transact(transact) => {
                 let transact = TransactIf::new(transact, Vec::new());
-                self.step(Step::Transact(Box::new(transact), principal.clone()))
+                self.effect(Effect::Transact(Box::new(transact), principal.clone()))
             }
             ClientMessage::TransactIf(transact) => {
-                self.step(Step::Transact(Box::new(transact), principal.clone()))
+                self.effect(Effect::Transact(Box::new(transact), principal.clone()))
             }
             ClientMessage::Skip(skip) => self.skip(skip),
             ClientMessage::CloseLane(close) => self.close_lane(close),
@@ -204,10 +198,15 @@ impl Session {
                 self.attach(attach, view);
             }
             ClientMessage::Credit(credit) => self.credit(credit),
-            ClientMessage::Pull(pull) => self.pull(pull),
-            ClientMessage::Settle(settle) => self.settle(settle, None),
-            ClientMessage::SettleDelivery(one) => self.settle(one.settle, Some(one.lease)),
-            ClientMessage::SettleReported(reported) => self.settle_reported(reported),
+            ClientMessage::Pull(pull) => {
+                let leased = PullLeased::new(pull, LeaseTerms::default());
+                self.pull(PullNamed::new(leased, None, None), &principal);
+            }
+            ClientMessage::Settle(settle) => self.settle(SettleReported::new(settle, None)),
+            ClientMessage::SettleDelivery(one) => {
+                self.settle(SettleReported::new(one.settle, Some(one.lease)))
+            }
+            ClientMessage::SettleReported(reported) => self.settle(reported),
             ClientMessage::Detach(detach) => self.detach(detach.consumer),
             ClientMessage::Claim(mut claim) => {
                 if let Principal::User(user) = &principal {
@@ -215,10 +214,17 @@ impl Session {
                 }
                 self.claim(claim);
             }
-            ClientMessage::PullLeased(pull) => self.pull_leased(pull),
-            ClientMessage::PullNamed(pull) => self.pull_named(pull, &principal),
+            ClientMessage::PullLeased(pull) => {
+                self.pull(PullNamed::new(pull, None, None), &principal)
+            }
+            ClientMessage::PullNamed(pull) => self.pull(pull, &principal),
             ClientMessage::SettleAndPull(both) => self.settle_and_pull(both, view),
-            ClientMessage::TouchDelivery(touch) => self.touch(touch),
+            ClientMessage::TouchDelivery(touch) => {
+                let mut reported =
+                    SettleReported::new(touch.delivery.settle, Some(touch.delivery.lease));
+                reported.length_ms = Some(touch.length_ms);
+                self.settle(reported);
+            }
             ClientMessage::Hangup(_) => self.has_hung_up = true,
             ClientMessage::WatchMembers(_) => {
                 self.member_watch.get_or_insert_default();
@@ -269,22 +275,14 @@ impl Session {
         if !self.closed {
             self.collect_answers();
             self.closed = true;
-            self.steps.push(Step::Effect(Effect::Close(reason)));
+            self.effects.push(Effect::Close(reason));
         }
     }
 
     /// Takes the effects since the last call. The pending answers of each lane are merged.
-    /// Requests of protocol version 14 are left out.
-    #[cfg(test)]
     pub fn take_effects(&mut self) -> Vec<Effect> {
-        let effect = |step| if let Step::Effect(effect) = step { Some(effect) } else { None };
-        self.take_steps().into_iter().filter_map(effect).collect()
-    }
-
-    /// Takes all steps since the last call.
-    pub(super) fn take_steps(&mut self) -> Vec<Step> {
         self.collect_answers();
-        std::mem::take(&mut self.steps)
+        std::mem::take(&mut self.effects)
     }
 
     /// Bytes of publishes in flight.
@@ -310,12 +308,8 @@ impl Session {
     }
 
     pub(super) fn effect(&mut self, effect: Effect) {
-        self.step(Step::Effect(effect));
-    }
-
-    pub(super) fn step(&mut self, step: Step) {
         if !self.closed {
-            self.steps.push(step);
+            self.effects.push(effect);
         }
     }
 

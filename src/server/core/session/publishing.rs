@@ -13,10 +13,7 @@ use crate::support::planted::{Bug, planted};
 use crate::types::{
     ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Right, advice, limits,
 };
-use crate::wire::{
-    self, AckRun, Done, EventsBlock, LaneOpened, PublishAck, ROUTES_SINCE, SUPPLIER_LIMIT_SINCE,
-    WireError,
-};
+use crate::wire::{self, AckRun, Done, EventsBlock, LaneOpened, PublishAck, WireError};
 
 impl Session {
     pub(super) fn open_lane(
@@ -52,8 +49,7 @@ impl Session {
         if let Err(rejection) = self.admit_supplier(&supplier, &limit, &target) {
             return self.fail(open.request, rejection);
         }
-        let is_limited = limit.channel_max > 0 || limit.admin_max > 0;
-        let limit_checked = is_limited && view.common_version() >= SUPPLIER_LIMIT_SINCE;
+        let limit_checked = limit.channel_max > 0 || limit.admin_max > 0;
         let command = match principal {
             Principal::User(user) => {
                 let takes_over = principal.meets(Need::Bridge(Right::Publish, &open.channel));
@@ -360,7 +356,7 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster, may_relay: bool) ->
             // A member could use other suppliers' keys to have their events dropped as duplicates.
             Some(known) if known == sender && event.dedup_key().is_some() => {
                 let message = format!("member cluster '{}' sent an event with a key", member.name);
-                let hint = "upgrade that cluster: deduplication keys do not cross bridges";
+                let hint = "send it without one: deduplication keys do not cross bridges";
                 return Err(Fault::Refused(Rejection::new(Code::NotAllowed, message).hint(hint)));
             }
             Some(known) if known == sender => {}
@@ -371,16 +367,8 @@ fn check_sender(block: &EventsBlock, member: &MemberCluster, may_relay: bool) ->
     Ok(())
 }
 
-/// Refuses bridged events that need a newer protocol or have been in this cluster before. The lane
-/// stays open.
+/// Refuses bridged events that have been in this cluster before. The lane stays open.
 fn check_routes(block: &EventsBlock, params: SessionParams) -> Result<(), Rejection> {
-    if params.version < ROUTES_SINCE {
-        let message = format!("an event with a route, in protocol version {}", params.version);
-        let hint = format!(
-            "events come over bridges when all nodes speak version {ROUTES_SINCE} or later"
-        );
-        return Err(Rejection::new(Code::VersionMismatch, message).hint(hint));
-    }
     for route in block.events().filter_map(|event| event.route()) {
         if has_passed(&route, params.home) {
             let (seq, home, sender) = (route.seq, params.home, route.sender());

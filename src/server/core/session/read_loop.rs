@@ -4,7 +4,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aqueduct_client::unstable::BRIDGE_UPDATES_SINCE;
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
 use tokio::io::AsyncRead;
@@ -14,7 +13,7 @@ use super::End;
 use super::expect::{self, Expected};
 use super::lazy_view::LazyView;
 use super::liveness::{BRIDGE_SILENCE_MS, Liveness};
-use super::protocol::{Effect, Pending, Session, Step};
+use super::protocol::{Effect, Pending, Session};
 use super::supplier_filter::Failure;
 use super::transactions::{self, Admitted};
 use crate::core::access::Principal;
@@ -41,8 +40,8 @@ pub(super) struct ReadLoop<R, C, E> {
     /// Bounded by what the session has in flight.
     replies: mpsc::UnboundedReceiver<Answer>,
     liveness: Liveness,
-    /// Whether the client pings often enough for its silence to be reported.
-    pings_often: bool,
+    /// Whether the client is outside this node. Only then is its silence reported.
+    is_remote: bool,
     /// Whether delivery was last told that the client is silent.
     is_silent: bool,
     /// An attach whose start lies in a sealed page, with that page. No later frame is read before it.
@@ -63,10 +62,8 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         env: E,
     ) -> Self {
         let (replies_in, replies) = mpsc::unbounded_channel();
-        let liveness = Liveness::new(session.params.version);
         let is_remote =
             session.caller.as_ref().is_none_or(|caller| caller.registration.client().is_remote());
-        let pings_often = is_remote && session.params.version >= BRIDGE_UPDATES_SINCE;
         ReadLoop {
             session,
             reader,
@@ -76,8 +73,8 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             env,
             replies_in,
             replies,
-            liveness,
-            pings_often,
+            liveness: Liveness::default(),
+            is_remote,
             is_silent: false,
             awaiting_page: None,
             expecting_room: Arc::new(Semaphore::new(limits::SESSION_PUBLISH_BYTES_MAX)),
@@ -127,7 +124,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             if !may_read {
                 self.liveness.heard();
             }
-            let may_hold = self.pings_often && !self.is_silent && !self.session.proxies.is_empty();
+            let may_hold = self.is_remote && !self.is_silent && !self.session.proxies.is_empty();
             let check_pause = (self.session.is_bridge || may_hold)
                 .then(|| self.liveness.pause(self.env.monotonic()));
             let pause = poll_pause.into_iter().chain(check_pause).min();
@@ -176,7 +173,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     /// Tells delivery when the client falls silent or is heard again. Otherwise a client whose host or
     /// relay is gone would hold an exclusive proxy until its connection times out.
     fn report_silence(&mut self) {
-        let is_silent = self.pings_often && self.liveness.is_silent_for(limits::HOLDER_RETURN_MS);
+        let is_silent = self.is_remote && self.liveness.is_silent_for(limits::HOLDER_RETURN_MS);
         if std::mem::replace(&mut self.is_silent, is_silent) != is_silent {
             self.delivery.set_silent(self.session.id, is_silent);
         }
@@ -287,7 +284,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         let params = self.session.params;
         let mut expected = Vec::new();
         let mut bytes = 0;
-        let admitted = transactions::validate(whole, params).and_then(|events| {
+        let admitted = transactions::validate(message, params).and_then(|events| {
             expected = Expected::of(&whole.versions, &events)?;
             bytes = events.iter().map(|event| event.len()).sum();
             self.cluster
@@ -329,28 +326,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     }
 
     async fn carry_out(&mut self) -> Option<End> {
-        for step in self.session.take_steps() {
-            let effect = match step {
-                Step::Effect(effect) => effect,
-                Step::Transact(message, principal) => {
-                    self.transact(&message, &principal).await;
-                    continue;
-                }
-                Step::SettleAndPull(requests) => {
-                    for _ in requests.iter().filter(|request| request.is_confirmed()) {
-                        self.outbox.expect_confirmation();
-                    }
-                    self.delivery.settle_and_pull(self.session.id(), requests).await;
-                    continue;
-                }
-                Step::Ask(request) => {
-                    if request.is_confirmed() {
-                        self.outbox.expect_confirmation();
-                    }
-                    self.delivery.ask_about_leases(self.session.id(), request).await;
-                    continue;
-                }
-            };
+        for effect in self.session.take_effects() {
             match effect {
                 Effect::Propose { command, pending } => {
                     let replies = self.replies_in.clone();
@@ -377,6 +353,13 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                     }
                     self.delivery.ask(request).await;
                 }
+                Effect::SettleAndPull(requests) => {
+                    for _ in requests.iter().filter(|request| request.is_confirmed()) {
+                        self.outbox.expect_confirmation();
+                    }
+                    self.delivery.settle_and_pull(requests).await;
+                }
+                Effect::Transact(message, principal) => self.transact(&message, &principal).await,
                 Effect::Send(message) => self.outbox.send(message),
                 Effect::Close(reason) => return Some(End::Closed(reason)),
             }

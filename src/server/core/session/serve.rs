@@ -22,7 +22,7 @@ use crate::support::env::{Runtime, Watch};
 use crate::transport::{FrameError, FrameReader, FrameWriter};
 use crate::types::{ClusterId, Code, Rejection, limits};
 use crate::wire::admin::ConnectionReport;
-use crate::wire::{Hello, RECORDED_LEASES_SINCE, Service};
+use crate::wire::{Hello, Service};
 
 /// What all sessions of a node share.
 #[derive(Clone)]
@@ -85,8 +85,8 @@ where
         shutdown,
     } = options;
     let is_user = caller.as_ref().is_some_and(|caller| caller.user_token().is_some());
-    let (version, member) = (hello.version(), hello.member.filter(|_| !is_user));
-    let params = SessionParams { version, home, event_bytes_max, member };
+    let member = hello.member.filter(|_| !is_user);
+    let params = SessionParams { home, event_bytes_max, member };
     let outbox = Outbox::default();
     let connection = delivery.connect(outbox.clone());
     introduce(&connection, hello, caller.as_ref());
@@ -97,7 +97,6 @@ where
         cluster: cluster.clone(),
         delivery: delivery.clone(),
         session: connection.id(),
-        version,
         env: env.clone(),
         caller: caller.clone(),
         proxies: proxies.clone(),
@@ -128,7 +127,7 @@ where
         let patience = env.sleep(Duration::from_millis(limits::SESSION_FAREWELL_MS));
         tokio::select! { biased; _ = write => {}, () = patience => {} }
     }
-    leave(connection, &end, !is_client_gone && version >= RECORDED_LEASES_SINCE).await;
+    leave(connection, &end, !is_client_gone).await;
     end
 }
 
@@ -136,8 +135,7 @@ where
 fn introduce(connection: &Connection, hello: &Hello, caller: Option<&Caller>) {
     connection.set_kind(match caller.map(|caller| &*caller.registration.client().adapter) {
         Some("local") => SessionKind::Internal,
-        _ if hello.version() >= RECORDED_LEASES_SINCE => SessionKind::Claiming,
-        _ => SessionKind::Older,
+        _ => SessionKind::Claiming,
     });
     let name = if hello.name.is_empty() { "a client" } else { &hello.name };
     let Some(Caller { registration, .. }) = caller else {

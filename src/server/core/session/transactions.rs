@@ -9,7 +9,6 @@ use super::authz::has_subject;
 use super::expect::check_hash;
 use super::protocol::{SessionParams, unknown_channel};
 use super::supplier_filter::check_event;
-use super::view::check_version;
 use crate::core::access::{Need, Principal};
 use crate::core::filter::{Filter, Origin};
 use crate::core::machine::{
@@ -101,13 +100,9 @@ impl FirstEvents {
 
 /// Checks what needs no state, and returns the events.
 pub(super) fn validate(
-    wire::TransactIf { transact: message, versions, .. }: &wire::TransactIf,
+    message: &wire::Transact,
     params: SessionParams,
 ) -> Result<Vec<EventBytes>, TransactionRefused> {
-    if !versions.is_empty() {
-        check_version(params.version, wire::TransactIf::SINCE, "an expected version")?;
-    }
-    check_version(params.version, wire::Transact::SINCE, "a transaction")?;
     wire::Transact::check_counts(
         message.acks.len().max(message.proxy_names.len()),
         message.channels.len(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::core::access::Principal;
 use crate::types::{
-    ChannelId, Code, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq, Timestamp,
+    ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq, Timestamp,
     TokenDigest,
 };
 use crate::wire::OpenLane;
@@ -70,14 +70,8 @@ pub trait View {
     /// The QoS for polling a lane. Fails if the lane should not be polled now, or does not exist.
     fn supply(&self, lane: LaneId) -> Result<LaneQos, Rejection>;
 
-    /// The newest protocol version that all members speak.
-    fn common_version(&self) -> u16;
-
     /// Whether the channel has a durable proxy or a connected subscriber.
     fn has_interest(&self, channel: ChannelId) -> bool;
-
-    /// Refuses `feature` while a member speaks a protocol version before `since`.
-    fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection>;
 
     /// The id with which the proxy of this name was created. A move gives a proxy a new id.
     fn first_proxy_id(&self, channel: ChannelId, name: &Name) -> Option<ProxyId>;
@@ -90,16 +84,6 @@ pub trait View {
 
     /// The filter of the lane's supplier admin, if it has one.
     fn supplier_filter(&self, lane: LaneId) -> Option<SupplierFilterView>;
-}
-
-/// Refuses `feature` if `version` is before `since`.
-pub fn check_version(version: u16, since: u16, feature: &str) -> Result<(), Rejection> {
-    if version >= since {
-        return Ok(());
-    }
-    let message = format!("{feature} needs protocol version {since}, and {version} is in use");
-    Err(Rejection::new(Code::VersionMismatch, message)
-        .hint("upgrade the client and all nodes, and remove protocol_version_max"))
 }
 
 /// The filter that a lane's events must pass.

@@ -25,8 +25,7 @@ use crate::types::{
     ChannelId, Code, Payload, PayloadKey, Rejection, Seq, SeqRange, Timestamp, limits,
 };
 use crate::wire::{
-    Backlog, Closed, DATED_SINCE, DeadLetter, Deliver, Delivery, FILTERS_SINCE, Gap, Moved,
-    NOTICES_SINCE, Pong, Predecessors, ROUTES_SINCE, ServerMessage, Suspect,
+    Backlog, Closed, DeadLetter, Deliver, Delivery, Gap, Moved, Pong, Predecessors, ServerMessage,
 };
 
 /// Approximate bytes of a delivery, without its event.
@@ -43,8 +42,6 @@ pub(super) struct Writer<W, C, E> {
     pub cluster: C,
     pub delivery: Handle,
     pub session: SessionId,
-    /// The protocol version spoken.
-    pub version: u16,
     pub env: E,
     pub caller: Option<Arc<Caller>>,
     pub proxies: AttachedProxies,
@@ -109,20 +106,8 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         self.feed(&closed.into()).await
     }
 
-    /// Buffers a message, and flushes once the buffer reaches its target size. A message that the
-    /// connection's version does not have is left out.
+    /// Buffers a message, and flushes once the buffer reaches its target size.
     async fn feed(&mut self, message: &ServerMessage) -> Result<(), End> {
-        let since = match message {
-            ServerMessage::Backlog(_) => ROUTES_SINCE,
-            ServerMessage::FilterFailed(_) | ServerMessage::Moved(_) => FILTERS_SINCE,
-            ServerMessage::MemberAddresses(_) | ServerMessage::ExpiredOnArrival(_) => NOTICES_SINCE,
-            ServerMessage::Suspect(_) => Suspect::SINCE,
-            ServerMessage::Predecessors(_) => Predecessors::SINCE,
-            _ => 0,
-        };
-        if self.version < since {
-            return Ok(());
-        }
         let (what, refused) = match message {
             ServerMessage::SettleConfirmed(answer) => ("Settle", answer.refused.as_ref()),
             ServerMessage::Transacted(answer) => ("Transact", answer.refused.as_ref()),
@@ -222,13 +207,6 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         if frame.iter().any(|delivery| delivery.again) {
             identify_replays(&self.cluster, heads.channel, &mut message.events);
         }
-        if self.version < DATED_SINCE {
-            let undated = |delivery: Delivery| {
-                let event = delivery.event.undated();
-                Delivery { event, ..delivery }
-            };
-            message.events = message.events.into_iter().map(undated).collect();
-        }
         if !message.events.is_empty() {
             let (earlier, calendar) = self
                 .cluster
@@ -272,7 +250,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
 
     /// Sends the backlog of a durable proxy.
     async fn send_backlog(&mut self, heads: &Heads, calendar: &Calendar) -> Result<(), End> {
-        let Some(id) = heads.proxy.filter(|_| self.version >= ROUTES_SINCE) else { return Ok(()) };
+        let Some(id) = heads.proxy else { return Ok(()) };
         let (consumer, channel) = (heads.consumer, heads.channel);
         let backlog = self.cluster.read_pair(|machines| {
             let machine = machines.of(channel);

@@ -3,7 +3,7 @@
 use super::ListenerConfig;
 use crate::node::token::Secret;
 use crate::types::{ClusterId, Code, Rejection, TokenDigest, advice};
-use crate::wire::{Hello, ROUTES_SINCE, Service};
+use crate::wire::{Hello, Service};
 
 /// The token that a listener asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +65,7 @@ fn check_token(hello: &mut Hello, config: &ListenerConfig) -> Result<(), Rejecti
     if config.requires != Requires::ClusterToken {
         hello.member = TokenDigest::of_any(&hello.token).filter(|_| !token.matches(&hello.token));
         if hello.member.is_some() {
-            return check_version(hello);
+            return Ok(());
         }
     }
     if token.admits(&hello.token) {
@@ -74,13 +74,4 @@ fn check_token(hello: &mut Hello, config: &ListenerConfig) -> Result<(), Rejecti
     let what = if hello.token.is_empty() { "no token" } else { "a wrong token" };
     let message = format!("{what} was presented at the {} port", config.name);
     Err(Rejection::new(Code::Unauthorized, message).hint(hint))
-}
-
-fn check_version(hello: &Hello) -> Result<(), Rejection> {
-    if TokenDigest::of(&hello.token).is_some() && hello.version() < ROUTES_SINCE {
-        let message = format!("member clusters speak protocol {ROUTES_SINCE} or later");
-        return Err(Rejection::new(Code::VersionMismatch, message)
-            .hint("upgrade both clusters, and remove their protocol_version_max"));
-    }
-    Ok(())
 }

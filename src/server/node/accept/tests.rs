@@ -103,6 +103,11 @@ async fn hellos_are_checked() {
             hello(|h| (h.version_min, h.version_max) = (90, 99)),
             Err(Code::VersionMismatch),
         ),
+        (
+            "old version",
+            hello(|h| (h.version_min, h.version_max) = (9, PROTOCOL_VERSION_MIN - 1)),
+            Err(Code::VersionMismatch),
+        ),
         ("magic", other_magic(), Err(Code::BadRequest)),
         ("kind", FrameOut::new(0x77, vec![]), Err(Code::BadRequest)),
         ("empty", FrameOut::new(0x01, vec![]), Err(Code::BadRequest)),

@@ -10,11 +10,11 @@
 mod committed;
 mod connections;
 mod gate;
-mod journal;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use self::committed::CommittedFile;
@@ -42,7 +42,7 @@ pub struct Options {
     pub version_max: u16,
     /// The largest event that a client may publish.
     pub event_bytes_max: usize,
-    /// Whether the log gets a journal once that is allowed. The simulation also tests logs without one.
+    /// Whether the log gets a journal. The simulation also tests logs without one.
     pub wants_journal: bool,
     /// Where its bridges report their status.
     pub bridges: bridge::Handle,
@@ -131,7 +131,11 @@ impl<N: Net, E: RaftRuntime> Node<N, E> {
         let saving = known_peers::save_periodically(replica.clone(), disk.clone(), env.clone());
         replica.run_until_stopped(saving);
         if self.wants_journal {
-            replica.run_until_stopped(journal::run(replica.clone(), disk.clone(), env.clone()));
+            let (log, disk, env) = (replica.log().clone(), disk.clone(), env.clone());
+            replica.run_until_stopped(async move {
+                // Without the box, the compiler cannot prove that this future is `Send`.
+                env.blocking(move || log.use_journal(&disk)).boxed().await;
+            });
         }
         Box::pin(self.committed.clone().save_until_stopped(replica.clone()))
     }

@@ -294,14 +294,20 @@ fn check_memory(settings: &Settings, findings: &mut Findings) {
 
 fn check_version(config: &Config, findings: &mut Findings) {
     let version = config.protocol_version_max;
-    if !(PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION).contains(&version) {
-        findings.error(
-            "protocol_version_max",
-            format!(
-                "this build speaks {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}, not {version}"
-            ),
-        );
-    }
+    let message = if version < PROTOCOL_VERSION_MIN {
+        format!(
+            "this release speaks no protocol before {PROTOCOL_VERSION_MIN}, so it cannot keep to {version}. \
+             Remove the setting from every node. Then restart all nodes on their old release before you \
+             upgrade one, or stop them all and start them on this release (docs/operate/upgrade.md)"
+        )
+    } else if version > PROTOCOL_VERSION {
+        format!(
+            "this release speaks no protocol after {PROTOCOL_VERSION}, and the value is {version}: remove the setting"
+        )
+    } else {
+        return;
+    };
+    findings.error("protocol_version_max", message);
 }
 
 #[cfg(test)]

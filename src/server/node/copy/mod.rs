@@ -7,8 +7,7 @@
 //! - before it registers, and whenever no leader reaches it;
 //! - before it has itself removed as damaged.
 //!
-//! The checks need nothing new from the other members, so they also protect those of earlier releases. The
-//! members' own guard is in `src/server/operations/admin/copies.rs`.
+//! The members' own guard is in `src/server/operations/admin/copies.rs`.
 
 use std::time::{Duration, Instant};
 

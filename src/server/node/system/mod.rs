@@ -20,11 +20,10 @@ use crate::core::system::{Announcer, Kind};
 use crate::operations::admin::AdminContext;
 use crate::support::metrics::Sample;
 use crate::transport::Network;
-use crate::wire::admin::SYSTEM_SINCE;
 
 /// How often the members, the bridges and the disk are looked at.
 const WATCH_EVERY: Duration = Duration::from_millis(200);
-/// The pause after a failure to publish, which may have asked every member for its version.
+/// The pause after a failure to publish.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// How long a new cluster's first node waits for the channel before it reports that it is ready.
 const CREATION_MAX: Duration = Duration::from_secs(2);
@@ -36,7 +35,7 @@ pub async fn run(admin: AdminContext<Network>, announcer: Announcer) {
 
 /// Waits until a new cluster has the channel, so that a client finds it right after the ready line.
 pub async fn wait_for_channel(admin: &AdminContext<Network>) {
-    if admin.replica().protocol_version() >= SYSTEM_SINCE && !admin.has_system_channel() {
+    if !admin.has_system_channel() {
         // After a failure `watch` tries again.
         let _ = tokio::time::timeout(CREATION_MAX, admin.announce(&[])).await;
     }

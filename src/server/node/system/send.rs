@@ -8,8 +8,8 @@ use crate::core::system::{Announcement, Announcer};
 use crate::operations::admin::AdminContext;
 use crate::support::log::debug;
 use crate::transport::Network;
-use crate::types::{Code, NodeId, Rejection};
-use crate::wire::admin::{AdminServiceClient, SYSTEM_SINCE, SystemEvent};
+use crate::types::{NodeId, Rejection};
+use crate::wire::admin::{AdminServiceClient, SystemEvent};
 
 /// The time limit for the leader's answer.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
@@ -22,12 +22,11 @@ pub async fn forever(admin: &AdminContext<Network>, announcer: &Announcer) {
         let last = batch.last().map_or(0, |last| last.number);
         let events = batch.into_iter().map(|one| event(one, Some(admin.me()), announcer.id()));
         match send(admin, events.collect()).await {
-            Err(why) if why.code != Code::VersionMismatch => {
+            Err(why) => {
                 debug!(%why, "announcements wait for a leader");
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
-            // A cluster that is too old for the channel has no events from that time.
-            _ => announcer.done(last),
+            Ok(()) => announcer.done(last),
         }
     }
 }
@@ -36,10 +35,6 @@ async fn send(admin: &AdminContext<Network>, events: Vec<SystemEvent>) -> Result
     let ClientRoute::Elsewhere(leader) = admin.route().await? else {
         return admin.announce(&events).await;
     };
-    if !admin.has_system_channel() {
-        // An older leader would close the connection.
-        admin.replica().check_version(SYSTEM_SINCE, "the channel `@system`")?;
-    }
     let ask = |service: AdminServiceClient, context| async move {
         service.announce(context, events).await
     };

@@ -292,31 +292,3 @@ async fn filters_are_set_and_appear_only_in_their_own_reports() {
     assert!(!status.contains(" = "), "{status}");
     rig.node.stop().await.unwrap();
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_member_makes_new_requests_fail_with_the_reason() {
-    let rig = Rig::new(&[]).await;
-    rig.proxy("p", None).await;
-    let join = vec![rig.ready.peer.clone()];
-    let config = Config { join, protocol_version_max: 12, ..config(&rig.dir.path().join("2")) };
-    let mut second = start(config);
-    let old = second.ready().await;
-    let (channel, proxy) = (&rig.channel, name("p"));
-    let target = Target::Proxy { channel: channel.clone(), proxy: proxy.clone() };
-    let mismatch = |rejection: Rejection, words: &str| {
-        assert_eq!(rejection.code, Code::VersionMismatch);
-        assert!(rejection.message.contains(words), "{rejection}");
-    };
-
-    // The leader is new: it reads, and refuses what the old member could not apply.
-    rig.admin.explain(channel, None, None).await.unwrap();
-    mismatch(refusal(rig.admin.set_filter(&target, Some("TRUE")).await), "13");
-    mismatch(refusal(rig.admin.purge(channel, &proxy, None).await), "13");
-    mismatch(refusal(rig.admin.seek(channel, &proxy, Start::All).await), "13");
-    // The client sends nothing new to the old member, and a follower nothing to an old leader.
-    mismatch(refusal(admin(&old.admin).explain(channel, None, None).await), &old.admin);
-    rig.admin.transfer(Some(old.node)).await.unwrap();
-    mismatch(refusal(rig.admin.explain(channel, None, None).await), "the leader");
-    second.stop().await.unwrap();
-    rig.node.stop().await.unwrap();
-}

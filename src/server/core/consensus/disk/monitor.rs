@@ -30,7 +30,7 @@ use crate::core::consensus::election::membership::TRANSFER_MAX;
 use crate::core::consensus::election::preparation::Preparation;
 use crate::core::consensus::member::Member;
 use crate::core::consensus::peer::dial::Dialer;
-use crate::core::consensus::peer::link::{CallError, Link};
+use crate::core::consensus::peer::link::Link;
 use crate::core::consensus::peer::rpc::{Request, Response};
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::raft::instance::Raft;
@@ -291,7 +291,6 @@ impl<N: Net, E: RaftRuntime> DiskMonitor<N, E> {
             .await
         {
             Ok((Response::Room(space), _)) => Some((*id, VoterSpace::Reported(space))),
-            Err(CallError::Unspoken) => Some((*id, VoterSpace::Unsupported)),
             _ => None,
         };
         let answers = join_all(state.links.iter().map(ask)).await;

@@ -87,8 +87,6 @@ impl DiskSpace {
 pub(crate) enum VoterSpace {
     /// The voter's latest report.
     Reported(DiskSpace),
-    /// The voter's protocol version has no request for free space.
-    Unsupported,
     /// The voter has not answered recently.
     Silent,
 }
@@ -100,10 +98,7 @@ impl VoterSpace {
 
     /// Whether this voter counts towards a majority with space.
     fn has_space(&self) -> bool {
-        matches!(
-            self,
-            VoterSpace::Reported(DiskSpace { short: false, .. }) | VoterSpace::Unsupported
-        )
+        matches!(self, VoterSpace::Reported(DiskSpace { short: false, .. }))
     }
 }
 
@@ -138,10 +133,8 @@ fn describe(id: u64, known: VoterSpace) -> String {
 /// Chooses a successor for `me`, whose disk is short: the voter with the least lag among those that
 /// reported enough space. `lags` holds the number of entries that each voter lacks.
 pub(crate) fn successor(me: u64, reports: &ClusterSpace, lags: &BTreeMap<u64, u64>) -> Option<u64> {
-    let said = |id: &u64| {
-        matches!(reports.get(id), Some(VoterSpace::Reported(DiskSpace { short: false, .. })))
-    };
-    let others = lags.iter().filter(|(id, _)| **id != me && said(id));
+    let has_space = |id: &u64| reports.get(id).is_some_and(VoterSpace::has_space);
+    let others = lags.iter().filter(|(id, _)| **id != me && has_space(id));
     others.min_by_key(|(_, lag)| **lag).map(|(id, _)| *id)
 }
 
@@ -210,7 +203,7 @@ mod tests {
 
     #[test]
     fn publishes_need_a_majority_with_room() {
-        use VoterSpace::{Silent, Unsupported};
+        use VoterSpace::Silent;
         let (short, with_space) = (said(true), said(false));
         for (known, refused) in [
             ([with_space, with_space, with_space], false),
@@ -222,8 +215,6 @@ mod tests {
             ([with_space, Silent, Silent], false),
             ([with_space, Silent, short], true),
             ([short, with_space, Silent], true),
-            ([with_space, Unsupported, short], false),
-            ([short, Unsupported, Unsupported], false),
         ] {
             let reports: ClusterSpace = (1..).zip(known).collect();
             let lack = shortage(&[BTreeSet::from([1, 2, 3])], &reports);
@@ -251,7 +242,7 @@ mod tests {
             (2, said(false)),
             (3, said(false)),
             (4, said(true)),
-            (5, VoterSpace::Unsupported),
+            (5, VoterSpace::Silent),
         ]);
         let lags = |all: &[(u64, u64)]| all.iter().copied().collect::<BTreeMap<_, _>>();
         let all = lags(&[(1, 0), (2, 7), (3, 5), (4, 0), (5, 0)]);

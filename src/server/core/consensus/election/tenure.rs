@@ -9,13 +9,14 @@ use tokio::sync::oneshot;
 
 use super::timeouts::Timeouts;
 use crate::core::clock::tenure_start::{Event, Step, TenureStart};
+use crate::core::consensus::level::tenure_commands;
 use crate::core::consensus::peer::links::{LinkKind, Links};
 use crate::core::consensus::peer::rpc::{Request, Response};
 use crate::core::consensus::propose::clock::LogClock;
 use crate::core::consensus::propose::proposer::{EntryOutcome, EntryWriter};
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::raft::instance::{Raft, RaftWriter};
-use crate::core::machine::{Batch, Command, Reply};
+use crate::core::machine::{Batch, Reply};
 use crate::types::{NodeId, Tenure, Timestamp};
 
 /// Pause before a leader tries again to begin its tenure.
@@ -91,8 +92,7 @@ impl<E: RaftRuntime> NewLeader<E> {
     }
 
     async fn propose(&self, stamp: Timestamp) -> Option<Tenure> {
-        let commands = vec![Command::BeginTenure { node: self.me }];
-        let batch = Batch { tenure: Tenure(0), stamp, commands };
+        let batch = Batch { tenure: Tenure(0), stamp, commands: tenure_commands(self.me) };
         let (tell, told) = oneshot::channel();
         let writer = RaftWriter(self.raft.clone(), self.timeouts.clone());
         writer.write(batch.encode(), move |outcome| drop(tell.send(outcome))).await;

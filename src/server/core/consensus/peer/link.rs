@@ -9,7 +9,7 @@
 //! in [parts](super::parts). A time limit counts from the latest answer on the link, so a request
 //! waits as long as the link makes progress.
 //!
-//! A peer before protocol 14 gets every request whole, which can take longer than any sensible
+//! When a link narrows, a part that was sized for the wider link can take longer than any sensible
 //! timeout for a dead peer. The timeout of a large request is therefore twice the time that the
 //! previous one took, answered or not, so that retries eventually succeed.
 
@@ -60,8 +60,6 @@ pub(crate) enum CallError {
     Timeout(Duration),
     #[error("{0}")]
     Unreachable(String),
-    #[error("the peer speaks an older version that lacks this request")]
-    Unspoken,
 }
 
 /// A handle to the connection. Cheap to clone; the connection closes with the last clone.
@@ -73,8 +71,6 @@ pub(crate) struct Link<E> {
 
 struct Call {
     id: u64,
-    /// The lowest protocol version that has this request.
-    since: u16,
     head: Bytes,
     bulk: Vec<Bytes>,
 }
@@ -258,11 +254,6 @@ impl<E: Runtime> Link<E> {
         }
     }
 
-    /// Whether the peer has shown that it reads further requests while it syncs.
-    pub fn reads_ahead(&self) -> bool {
-        self.shared.lock().window.reads_ahead()
-    }
-
     /// Whether the peer has answered on any of its links within `time`.
     pub fn has_answered_within(&self, time: Duration) -> bool {
         self.shared.peer_run.answered_at().is_some_and(|at| self.env.monotonic() < at + time)
@@ -294,7 +285,7 @@ impl<E: Runtime> Link<E> {
         drop(inner);
         let guard = CallGuard(self.shared.clone(), id);
         let head = rpc::encode(id, request).map_err(|e| CallError::Unreachable(e.to_string()))?;
-        match self.calls.try_send(Call { id, since: request.since(), head, bulk }) {
+        match self.calls.try_send(Call { id, head, bulk }) {
             Ok(()) => Ok((guard, told)),
             Err(mpsc::error::TrySendError::Closed(_)) => Err(closed()),
             Err(_) => Err(CallError::Unreachable(format!("{QUEUE_MAX} requests wait already"))),
@@ -379,7 +370,7 @@ impl<N: Net, E: Runtime> Task<N, E> {
         shared.lock().asked_at = Some(now);
         shared.lock().connected_at = now;
         let env = &self.env;
-        let mut writer = CallWriter { writer: &mut writer, version: welcome.version, shared, env };
+        let mut writer = CallWriter { writer: &mut writer, shared, env };
         let writing = async {
             let mut next = Some(first);
             while let Some(call) = next {

@@ -127,14 +127,9 @@ impl<E: RaftRuntime> Peer<E> {
         entry.is_some_and(|entry| self.sender.has_applied(entry.index))
     }
 
-    /// The latency that further requests in flight can hide. A peer of release 0.2.0 syncs each
-    /// request before it reads the next, so there they would only multiply the syncs.
+    /// The latency that further requests in flight can hide.
     pub(super) fn hidable_latency(&self) -> Duration {
-        if self.link.reads_ahead() {
-            self.timeouts.round_trip_to(self.target)
-        } else {
-            Duration::ZERO
-        }
+        self.timeouts.round_trip_to(self.target)
     }
 
     /// Watches the index after this node's last entry.

@@ -18,8 +18,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::wire::{DATED_SINCE, PROTOCOL_VERSION_MIN};
-
 use crate::core::storage::{Entry, FileInfo, Keys};
 use crate::types::{ChannelId, EntryId, GroupId, NodeId, PayloadKey, Seq, Timestamp};
 
@@ -29,20 +27,6 @@ use crate::core::consensus::raft::config::{RaftLogId, RaftVote, SnapshotMeta};
 use crate::core::consensus::timings::Timings;
 
 const FIXED_BYTES: usize = 16;
-/// The protocol version that introduced [`Request::Timings`].
-const TIMINGS_SINCE: u16 = 13;
-/// The protocol version that introduced [`Request::Part`].
-pub(crate) const PARTS_SINCE: u16 = 14;
-/// The protocol version that introduced [`Request::KeyEntries`].
-const KEY_ENTRIES_SINCE: u16 = 15;
-/// The protocol version that introduced [`Request::Candidate`].
-const CANDIDATE_SINCE: u16 = 16;
-/// The protocol version that introduced [`Request::Memory`].
-const MEMORY_SINCE: u16 = 17;
-/// The protocol version that introduced [`Request::Pages`].
-const PAGES_SINCE: u16 = 17;
-/// The protocol version that introduced [`Request::LoadPage`] and the requests after it.
-const LOAD_PAGE_SINCE: u16 = 18;
 
 /// The only group of a cluster.
 pub(crate) const GROUP: GroupId = GroupId(0);
@@ -113,8 +97,8 @@ pub(crate) enum Request {
         node: u64,
         keys: Vec<KeyEntry>,
     },
-    /// Asks whether the peer is short of memory. Answered by [`Response::Memory`].
-    Memory,
+    /// Never sent. It keeps the numbers of the following variants.
+    Unused,
     /// Asks which page files of the offered snapshot are to be sent next. Answered by [`Response::Wanted`].
     Pages,
     /// Asks the leader to load a sealed page that has lost events, so that it ends. Answered by
@@ -123,30 +107,10 @@ pub(crate) enum Request {
         channel: ChannelId,
         first: Seq,
     },
-    /// Like [`Request::Memory`], and answered by [`Response::MemoryAndRecords`].
-    MemoryAndRecords,
+    /// Asks whether the peer is short of memory. Answered by [`Response::Memory`].
+    Memory,
     /// Asks whether the peer is building an index of keys. Answered by [`Response::KeyIndex`].
     KeyIndex,
-}
-
-impl Request {
-    /// The protocol version that introduced this request.
-    pub fn since(&self) -> u16 {
-        // Older peers are not asked what they do not know.
-        match self {
-            Request::Time => DATED_SINCE,
-            Request::Timings => TIMINGS_SINCE,
-            Request::Part(_) => PARTS_SINCE,
-            Request::KeyEntries { .. } => KEY_ENTRIES_SINCE,
-            Request::Candidate { .. } => CANDIDATE_SINCE,
-            Request::Memory => MEMORY_SINCE,
-            Request::Pages => PAGES_SINCE,
-            Request::LoadPage { .. } | Request::MemoryAndRecords | Request::KeyIndex => {
-                LOAD_PAGE_SINCE
-            }
-            _ => PROTOCOL_VERSION_MIN,
-        }
-    }
 }
 
 /// The head of an append: everything but the bodies.
@@ -218,10 +182,11 @@ pub(crate) enum Response {
     Room(DiskSpace),
     Time(Timestamp),
     Timings(Timings),
-    /// Why the peer is short of memory, if it is.
-    Memory(Option<String>),
-    /// The same, and the number of records that fit into its memory, if that has a limit.
-    MemoryAndRecords(Option<String>, Option<u64>),
+    /// Never sent. It keeps the numbers of the following variants.
+    Unused,
+    /// Why the peer is short of memory, if it is, and the number of records that fit into its memory, if that
+    /// has a limit.
+    Memory(Option<String>, Option<u64>),
     KeyIndex {
         is_building: bool,
     },

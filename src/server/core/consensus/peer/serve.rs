@@ -207,9 +207,9 @@ async fn answer<E: RaftRuntime>(
             Err(why) => failed(Rejection::from(why).message),
         },
         Request::Room => Response::Room(replica.room()),
-        Request::Memory => Response::Memory(replica.memory_shortage()),
-        Request::MemoryAndRecords => {
-            Response::MemoryAndRecords(replica.memory_shortage(), replica.records_that_fit_here())
+        Request::Unused => failed("this request is not part of the protocol".to_string()),
+        Request::Memory => {
+            Response::Memory(replica.memory_shortage(), replica.records_that_fit_here())
         }
         Request::KeyIndex => Response::KeyIndex { is_building: replica.is_building_key_index() },
         Request::Time => Response::Time(replica.wall()),

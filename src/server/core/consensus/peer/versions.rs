@@ -38,11 +38,6 @@ impl Versions {
         self.peers.lock().insert(peer, newest);
     }
 
-    /// Whether there was a handshake with `peer`.
-    pub fn knows(&self, peer: NodeId) -> bool {
-        self.peers.lock().contains_key(&peer)
-    }
-
     /// The newest version that this node and all `members` speak. Members never contacted are
     /// ignored; a leader has heard from a majority.
     pub fn common(&self, members: impl Iterator<Item = NodeId>) -> u16 {
@@ -70,8 +65,7 @@ impl Versions {
     /// Refuses a command that this node, `me`, or a member cannot read. Every command passes here, so
     /// `members` is called only if the command is newer than some peer.
     ///
-    /// Members never contacted are ignored: one that is down must not stop an operator's change. So
-    /// for a command that nobody asked for, a leader first asks `Replica::may_log`.
+    /// Members never contacted are ignored: one that is down must not stop an operator's change.
     pub fn check_command(
         &self,
         command: &Command,
@@ -79,10 +73,10 @@ impl Versions {
         members: impl FnOnce() -> Vec<NodeId>,
     ) -> Result<(), Rejection> {
         let since = command.since();
-        if since == 0 || serves_existing_state(command) || self.all_peers_speak(since) {
+        if self.all_peers_speak(since) {
             return Ok(());
         }
-        self.check((me, members().into_iter()), since, feature(command))
+        self.check((me, members().into_iter()), since, "this operation")
     }
 
     fn all_peers_speak(&self, version: u16) -> bool {
@@ -90,89 +84,8 @@ impl Versions {
     }
 }
 
-/// Whether the command is proposed only for something that an earlier command of its version made. A
-/// member that was rolled back too late has stopped at that one. Refusing these would not help it, and
-/// would stop users' publishes, filters and revocations.
-fn serves_existing_state(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::SettleFiltered(_)
-            | Command::OpenOwnedLane { .. }
-            | Command::RemoveWebhook { .. }
-            | Command::SilenceHosts { .. }
-            | Command::ExpireHosts { .. }
-            | Command::AdvanceMove { .. }
-            | Command::CancelMove { .. }
-            | Command::RemoveAccessKey { .. }
-            | Command::FireSchedule(_)
-            | Command::PauseSchedule { .. }
-            | Command::RemoveSchedule { .. }
-            | Command::ConfirmImportUpdate { .. }
-            | Command::LoadPage { .. }
-            // Before the first one, the delivery task checks the members.
-            | Command::RecordLeases { .. }
-            | Command::SettleUnwanted(_)
-            // Before the first one, which creates `@system`, the leader asks every member.
-            | Command::Announce(_)
-    )
-}
-
-/// What a refusal calls the command.
-fn feature(command: &Command) -> &'static str {
-    match command {
-        Command::CreateProxy { start, .. }
-        | Command::CreateWebhookProxy { start, .. }
-        | Command::Seek { start, .. }
-            if start.last_count().is_some() =>
-        {
-            "a start at `last:N`"
-        }
-        Command::SetFilter { .. } => "filters",
-        Command::Seek { .. } => "seeks",
-        Command::Redefine(_) => "several changes in one step",
-        Command::AddUser { rights, .. } if !rights.append.is_empty() => "the right `append`",
-        Command::ChangeUserWithAppend { .. } => "the right `append`",
-        Command::RecordStackTrace(_) => "stack traces",
-        Command::NoteCancelled(_) => "notes of cancelled jobs",
-        Command::NoteArchive(_) | Command::ForgetArchive { .. } => "archives",
-        Command::RestrictLane { .. } => "`--only-proxy`",
-        Command::AddUser { rights, .. } if !rights.read.is_empty() => "the right `read`",
-        Command::ChangeUserWithRead { .. } => "the right `read`",
-        Command::AddUser { rights, .. } if !rights.consume_proxies.is_empty() => {
-            "rights on proxies"
-        }
-        Command::ChangeUserWithProxies { .. } => "rights on proxies",
-        Command::AddUser { .. }
-        | Command::ChangeUser { .. }
-        | Command::ChangeUserWithHosts { .. }
-        | Command::RotateUser { .. }
-        | Command::RemoveUser { .. } => "users",
-        Command::CreateWebhookProxy { .. } | Command::SetWebhook { .. } => "webhooks",
-        Command::DefineBridge { .. } => "the filters or QoS properties of this bridge",
-        Command::UpdateBridge { .. } => "changes of bridges",
-        Command::RotateCluster { .. } => "new tokens for member clusters",
-        Command::SetTime { .. } | Command::SetTimeBack { .. } => "`cluster set-time`",
-        Command::SetQuota { .. } | Command::RemoveQuota { .. } => "quotas",
-        Command::Transact(_) => "transactions",
-        Command::TransactIf(..) => "an expected version",
-        Command::EraseEvents { .. } => "`events erase`",
-        Command::EndDelays { .. } => "the early end of a delay",
-        Command::StartEvents { .. } => "`jobs start`",
-        Command::PermitRelay { .. } => "the right to relay",
-        Command::StartMove { .. } => "move tasks",
-        Command::ChangeLabels { .. } => "labels",
-        Command::SetSchedule { .. } | Command::ResumeSchedule { .. } => "schedules",
-        Command::SetScheduleWithDeadline { .. } => "the deadline of a schedule",
-        Command::RunSchedule { .. } => "`cron run`",
-        Command::CancelSubject { .. } => "subjects",
-        Command::CancelPending { .. } => "the cancellation of pending events",
-        Command::AddAccessKey(_) => "access keys",
-        _ => "this operation",
-    }
-}
-
 /// The rejection of a feature of protocol version `since`, while `member` speaks less.
-pub fn needs_version(feature: &str, since: u16, member: &str, speaks: u16) -> Rejection {
+fn needs_version(feature: &str, since: u16, member: &str, speaks: u16) -> Rejection {
     let message = format!(
         "{feature} cannot be used yet: all nodes must speak protocol version {since}, and {member} speaks {speaks}"
     );

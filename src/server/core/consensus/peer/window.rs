@@ -20,8 +20,6 @@ const WINDOW_BYTES_MAX: usize = 32 << 20;
 /// A long wait may mean a longer route and not a queue. If the round trip was not measured for this
 /// long and ten round trips, the link is emptied to find out.
 const ROUND_TRIP_AGE_MAX: Duration = Duration::from_secs(1);
-/// So many first requests of a connection get a receipt, to find out whether the peer reads ahead.
-const FIRST_RECEIPTS: usize = 16;
 
 /// The window of one link.
 #[derive(Debug)]
@@ -41,10 +39,6 @@ pub(super) struct Window {
     has_queued: bool,
     /// When the window last proved right for much data.
     proved_at: Duration,
-    /// The requests sent on this connection.
-    requests: usize,
-    /// A receipt has overtaken the answer to a request on this connection.
-    reads_ahead: bool,
 }
 
 #[derive(Debug)]
@@ -69,8 +63,6 @@ impl Window {
             is_draining: false,
             has_queued: false,
             proved_at: Duration::ZERO,
-            requests: 0,
-            reads_ahead: false,
         }
     }
 
@@ -104,19 +96,13 @@ impl Window {
 
     /// Whether an empty part should follow the last message, to learn of its arrival.
     pub fn wants_receipt(&self) -> bool {
-        self.untimed >= self.bytes / 4 || (!self.reads_ahead && self.requests <= FIRST_RECEIPTS)
-    }
-
-    /// Whether the peer has shown that it reads further requests before it has answered one.
-    pub fn reads_ahead(&self) -> bool {
-        self.reads_ahead
+        self.untimed >= self.bytes / 4
     }
 
     /// Records a request, whose answer may wait for the peer's disk.
     pub fn sent_request(&mut self, id: u64, bytes: usize) {
         self.under_way += bytes;
         self.untimed += bytes;
-        self.requests += 1;
         self.sent.push_back(Sent { id, bytes, timed: None });
     }
 
@@ -135,7 +121,6 @@ impl Window {
     pub fn answered(&mut self, id: u64, now: Duration) {
         let Some(position) = self.sent.iter().position(|sent| sent.id == id) else { return };
         let timed = self.sent[position].timed;
-        self.reads_ahead |= self.sent.range(..position).any(|sent| sent.timed.is_none());
         self.under_way -= self.sent.drain(..=position).map(|sent| sent.bytes).sum::<usize>();
         match timed {
             Some((at, 0)) => self.round_trip = now.saturating_sub(at),
@@ -276,20 +261,6 @@ mod tests {
         assert_eq!(sender.window.part_bytes(sender.now + 5 * HEARTBEAT), SMALL_MESSAGE_BYTES / 2);
         sender.window.timed_out();
         assert_eq!(sender.window.part_bytes(sender.now), WINDOW_BYTES_MIN);
-    }
-
-    #[test]
-    fn only_a_peer_that_answers_out_of_order_reads_ahead() {
-        for (order, reads_ahead) in [([1, 2], false), ([2, 1], true)] {
-            let mut window = Window::new(HEARTBEAT);
-            window.sent_request(1, 100);
-            assert!(window.wants_receipt());
-            window.sent_part(2, 0, Duration::ZERO);
-            order.into_iter().for_each(|id| window.answered(id, HEARTBEAT));
-            assert_eq!(window.reads_ahead(), reads_ahead);
-            window.disconnected();
-            assert!(!window.reads_ahead());
-        }
     }
 
     #[test]

@@ -24,7 +24,7 @@ use crate::support::env::{Watch, WatchSender};
 use crate::support::log::error;
 use crate::support::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, ClusterId, Code, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp,
+    ChannelId, ClusterId, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp,
 };
 
 use super::changes::Changes;
@@ -164,14 +164,6 @@ impl<E: RaftRuntime> Replica<E> {
         if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members) {
             return done(Ok(Reply::Rejected(rejection)));
         }
-        if matches!(
-            command,
-            Command::BeginProtocol16 | Command::CloseLane { .. } | Command::ForgetBridge { .. }
-        ) && !self.may_log(ProtocolLevel::V16)
-        {
-            let message = "the leader does not know every member's version";
-            return done(Ok(Reply::Rejected(Rejection::new(Code::VersionMismatch, message))));
-        }
         // A seal writes little and frees memory, so it does not wait for disk space.
         let mut needs_space =
             command.events().is_some() && !matches!(command, Command::Announce(_));
@@ -186,18 +178,6 @@ impl<E: RaftRuntime> Replica<E> {
             && let Some(rejection) = self.refuse_for_memory(&command)
         {
             return done(Ok(Reply::Rejected(rejection)));
-        }
-        if command.changes_with_level()
-            && let Some(begin) = self.read(|machine| machine.begin_before(&command))
-            && self.may_log(begin.level())
-        {
-            // The commands of one source keep their order.
-            self.0.proposer.submit(source, begin, Box::new(|_| ()));
-        }
-        if self.read(|machine| machine.gains_from_version_18(&command))
-            && self.may_log(ProtocolLevel::V18)
-        {
-            self.0.proposer.submit(source, Command::BeginProtocol18, Box::new(|_| ()));
         }
         self.submit_with_pages(source, command, done);
     }
@@ -247,16 +227,8 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.versions.common(self.membership().nodes().map(|(id, _)| NodeId(*id)))
     }
 
-    /// Whether every member can read the commands of `level`. A member that this node has not met may
-    /// be older, unless the log has such commands already.
     pub(crate) fn may_log(&self, level: ProtocolLevel) -> bool {
         self.common_version() >= level.version()
-            && (self.read(Machine::level) >= level || self.has_met_all())
-    }
-
-    fn has_met_all(&self) -> bool {
-        let is_met = |id: NodeId| id == self.me() || self.0.versions.knows(id);
-        self.membership().nodes().all(|(id, _)| is_met(NodeId(*id)))
     }
 
     /// Refuses `feature`, with the reason, while a member that this node has met speaks less than

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::core::machine::{Channel, Machine, ProtocolLevel};
+use crate::core::machine::{Channel, Machine};
 use crate::core::storage::events::page_of;
 use crate::core::storage::{Pinned, StorageError};
 use crate::support::planted::{Bug, planted};
@@ -38,8 +38,7 @@ impl<E: RaftRuntime> Replica<E> {
             // Without a leader the pages stay, and a backup with more than it needs is better than none.
             let have_pages_ended = self.end_incomplete_pages().await;
             let had_ended = self.read(ended_pages);
-            let may_have_pages = self.read(|machine| machine.level() >= ProtocolLevel::V17);
-            let index = if may_have_pages { self.read(Machine::applied) } else { index };
+            let index = self.read(Machine::applied);
             let is_enough = |last| last >= index || planted(Bug::BackupOfBefore);
             loop {
                 if store.current().is_some_and(|current| is_enough(current.last.index))

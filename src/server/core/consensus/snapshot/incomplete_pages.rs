@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::build::oldest_retained;
 use crate::core::consensus::disk::space::DiskSpace;
-use crate::core::consensus::peer::link::CallError;
 use crate::core::consensus::peer::rpc::{Request, Response};
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::replica::Replica;
@@ -108,12 +107,8 @@ impl<E: RaftRuntime> Replica<E> {
             };
         }
         let link = self.link_to(leader);
-        match link.call(&Request::LoadPage { channel, first }, Vec::new(), WAIT_MAX).await {
-            Ok((response, _)) => Some(response == Response::Stored),
-            // An older leader loads such pages by itself.
-            Err(CallError::Unspoken) => Some(true),
-            Err(_) => None,
-        }
+        let answer = link.call(&Request::LoadPage { channel, first }, Vec::new(), WAIT_MAX).await;
+        Some(answer.ok()?.0 == Response::Stored)
     }
 
     async fn comes_true(&self, holds: &(dyn Fn(&Machine) -> bool + Sync)) -> bool {

@@ -13,7 +13,7 @@
 //! The sender pins its newest snapshot and sends what the receiver asks for. The receiver tracks
 //! what it already has, so any other sender can resume an interrupted transfer. One piece is in
 //! flight at a time, rate-limited and on its own connection, so that entries and heartbeats are not
-//! delayed. A member with an older protocol version is sent whole segment files, also in pieces.
+//! delayed.
 //!
 //! The receiver also needs all that the log gains meanwhile. So the rate limit is never below twice
 //! the log's growth.

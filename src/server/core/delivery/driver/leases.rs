@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{AttachedConsumer, Driver, Output};
-use crate::core::delivery::request::{ConsumerId, LeaseRequest, SessionId, SessionKind};
+use crate::core::delivery::request::{ConsumerId, SessionId, SessionKind};
 use crate::core::dispatch::{
     Action, Attachment, Claim, ConsumerKey, Departure, Protected, StateView,
 };
 use crate::core::machine::{Command, Machine, is_of_bridge};
 use crate::types::{ConsumerIdentity, ProxyId, SeqRanges, Timestamp};
-use crate::wire::{self, PullNamed, ServerMessage, SettleDelivery, SettleReported, TouchDelivery};
+use crate::wire::{self, ServerMessage};
 
 /// The driver's state of leases.
 #[derive(Debug, Default)]
@@ -46,26 +46,6 @@ impl Driver {
         self.dispatcher.inherit(state, now);
     }
 
-    /// Starts or stops writing lease records.
-    pub(in crate::core::delivery) fn set_recording(
-        &mut self,
-        state: &impl StateView,
-        is_on: bool,
-        now: Timestamp,
-    ) {
-        self.has_version_14 = is_on;
-        self.dispatcher.set_recording(state, is_on, now);
-    }
-
-    /// Starts or stops writing job records with them.
-    pub(in crate::core::delivery) fn set_job_recording(
-        &mut self,
-        state: &impl StateView,
-        is_on: bool,
-    ) {
-        self.dispatcher.set_job_recording(state, is_on);
-    }
-
     /// Tells the driver what kind of session a consumer that has just attached belongs to.
     pub(in crate::core::delivery) fn classify(
         &mut self,
@@ -78,8 +58,7 @@ impl Driver {
         let Attachment::Durable(proxy) = consumer.attachment else { return };
         let (identity, pulls) = (consumer.identity, consumer.pulls);
         consumer.is_webhook = kind == SessionKind::Internal && pulls;
-        let is_protected = kind == SessionKind::Claiming || kind == SessionKind::Older && pulls;
-        if is_protected && state.leases(proxy).is_some() {
+        if kind == SessionKind::Claiming && state.leases(proxy).is_some() {
             self.dispatcher.protect(proxy, key, Protected { identity, pulls });
         }
         self.pause_for_handover(key);
@@ -105,31 +84,7 @@ impl Driver {
         }
     }
 
-    /// Handles a session's request of protocol version 14.
-    pub(in crate::core::delivery) fn lease_request(
-        &mut self,
-        state: &impl StateView,
-        session: SessionId,
-        request: LeaseRequest,
-        now: Timestamp,
-    ) {
-        match request {
-            LeaseRequest::Claim(claim) => self.claim(state, session, claim, now),
-            LeaseRequest::Touch(TouchDelivery { delivery, length_ms, .. }) => {
-                let SettleDelivery { lease, settle } = delivery;
-                let mut reported = SettleReported::new(settle, Some(lease));
-                reported.length_ms = Some(length_ms);
-                self.settle(state, session, reported, now);
-            }
-            LeaseRequest::Reported(reported) => self.settle(state, session, *reported, now),
-            LeaseRequest::Pull(leased) => {
-                self.pull_named(state, session, PullNamed::new(leased, None, None), now);
-            }
-            LeaseRequest::NamedPull(named) => self.pull_named(state, session, named, now),
-        }
-    }
-
-    fn claim(
+    pub(super) fn claim(
         &mut self,
         state: &impl StateView,
         session: SessionId,

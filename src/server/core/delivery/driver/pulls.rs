@@ -7,7 +7,7 @@ use crate::types::{Code, Rejection, Timestamp};
 use crate::wire::{self, Failed, LeaseRule, PullDone, PullLeased, PullNamed};
 
 impl Driver {
-    pub(super) fn pull_named(
+    pub(super) fn pull(
         &mut self,
         state: &impl StateView,
         session: SessionId,
@@ -16,9 +16,6 @@ impl Driver {
     ) {
         let PullLeased { pull, terms, .. } = named.leased;
         let wire::Pull { request, consumer: handle, events_max, bytes_max, wait_ms } = pull;
-        if terms.commit && !self.dispatcher.is_recording() {
-            return self.send(session, Failed { request, rejection: not_recording() });
-        }
         let consumer = ConsumerId { session, handle };
         let is_for_worker = named.worker.is_some();
         if let Some((key, worker)) = self.bound.get(&consumer).zip(named.worker) {
@@ -34,16 +31,6 @@ impl Driver {
         let length_ms = terms.length_ms.map(|ms| u32::try_from(ms).unwrap_or(u32::MAX));
         let terms =
             Terms { length_ms, commit, id: named.id, key_batches, is_lenient, is_for_worker };
-        self.pull(state, (consumer, request), (pull, terms), now);
-    }
-
-    pub(super) fn pull(
-        &mut self,
-        state: &impl StateView,
-        (consumer, request): (ConsumerId, u32),
-        (pull, terms): (Pull, Terms),
-        now: Timestamp,
-    ) {
         let Some(&key) = self.bound.get(&consumer) else {
             // Closed while the pull was on its way.
             let done = PullDone { request, consumer: consumer.handle, delivered: 0 };
@@ -99,10 +86,4 @@ impl Driver {
             self.defer(repeat.proxy, Some(key), output);
         }
     }
-}
-
-fn not_recording() -> Rejection {
-    let message = "leases cannot be committed yet: not all nodes speak protocol version 14";
-    Rejection::new(Code::VersionMismatch, message)
-        .hint("upgrade every node, and remove `protocol_version_max` from its settings")
 }

@@ -4,9 +4,9 @@ mod lease_rules;
 
 use super::leases::{give_up, nack, touch};
 use super::*;
-use crate::core::delivery::request::{LeaseRequest, SessionKind};
-use crate::types::{Lease, Tenure};
-use crate::wire::{self, Held, LeaseTerms, PullLeased, SettleDelivery, TouchDelivery};
+use crate::core::delivery::request::SessionKind;
+use crate::types::Tenure;
+use crate::wire::{self, Held};
 
 const HOUR_MS: u64 = 3_600_000;
 /// Long enough for a lease to get its record.
@@ -27,11 +27,7 @@ impl Rig {
 
     fn start_driver(&mut self) {
         self.driver = Driver::new(self.tenure(), 1, false);
-        self.drive(|driver, state, now| {
-            driver.inherit(state, now);
-            driver.set_recording(state, true, now);
-            driver.set_job_recording(state, true);
-        });
+        self.drive(|driver, state, now| driver.inherit(state, now));
     }
 
     fn tenure(&self) -> Tenure {
@@ -61,19 +57,13 @@ impl Rig {
         self.join_as(session, proxy, mode, SessionKind::Claiming);
     }
 
-    fn lease_request(&mut self, session: u64, request: LeaseRequest) {
-        self.drive(|driver, state, now| {
-            driver.lease_request(state, SessionId(session), request, now);
-        });
-    }
-
     /// The push consumer of `session` comes back, and says that it holds `held`.
     fn claim(&mut self, session: u64, proxy: ProxyId, lease: Lease, held: &[Seq]) {
         let mut claim = wire::Claim::default();
         claim.identity = ConsumerIdentity { client: session, consumer: 7 };
         claim.fencing = self.cluster.read(|machine| machine.proxy(proxy).unwrap().fencing());
         (claim.proxy, claim.held) = (proxy, vec![Held::new(lease, seqs(held))]);
-        self.lease_request(session, LeaseRequest::Claim(claim));
+        self.ask(Request::Claim { session: SessionId(session), claim });
         self.join(session, proxy, Mode::Push { events: 0, bytes: 0 });
     }
 
@@ -81,7 +71,8 @@ impl Rig {
         self.join(session, proxy, Mode::Pull);
         let pull =
             wire::Pull { request: 1, consumer: 7, events_max: 1, bytes_max: 1000, wait_ms: 0 };
-        self.lease_request(session, LeaseRequest::Pull(PullLeased::new(pull, terms)));
+        let pull = PullNamed::new(PullLeased::new(pull, terms), None, None);
+        self.ask(Request::Pull { session: SessionId(session), pull });
     }
 
     fn after(&mut self, ms: u64) -> Delivered {
@@ -195,7 +186,7 @@ fn an_abandoned_session_gets_no_events_while_its_client_has_another() {
     let mut claim = wire::Claim::default();
     claim.identity = member;
     claim.proxy = proxy;
-    rig.lease_request(2, LeaseRequest::Claim(claim));
+    rig.ask(Request::Claim { session: SessionId(2), claim });
     let consumer = ConsumerId { session: SessionId(2), handle: 7 };
     let attachment = Attachment::Durable(proxy);
     rig.ask(Request::Attach { consumer, attachment, mode: PUSH, member, dead_letters: false });
@@ -210,10 +201,9 @@ fn an_abandoned_session_gets_no_events_while_its_client_has_another() {
 fn a_pull_that_waits_in_an_abandoned_session_gets_no_events() {
     let (mut rig, proxy) = Rig::recording(Qos::default(), &[]);
     let pull =
-        wire::Pull { request: 1, consumer: 7, events_max: 1, bytes_max: 1000, wait_ms: 1000 };
-    let pull = || LeaseRequest::Pull(PullLeased::new(pull, LeaseTerms::default()));
+        |id| plain_pull(ConsumerId { session: SessionId(id), handle: 7 }, 1, (1, 1000), 1000);
     rig.join(1, proxy, Mode::Pull);
-    rig.lease_request(1, pull());
+    rig.ask(pull(1));
     assert_eq!(rig.run().0, []);
 
     let member = ConsumerIdentity { client: 1, consumer: 7 };
@@ -221,7 +211,7 @@ fn a_pull_that_waits_in_an_abandoned_session_gets_no_events() {
     claim.identity = member;
     claim.proxy = proxy;
     claim.pulls = true;
-    rig.lease_request(2, LeaseRequest::Claim(claim));
+    rig.ask(Request::Claim { session: SessionId(2), claim });
     let consumer = ConsumerId { session: SessionId(2), handle: 7 };
     let attachment = Attachment::Durable(proxy);
     let mode = Mode::Pull;
@@ -229,7 +219,7 @@ fn a_pull_that_waits_in_an_abandoned_session_gets_no_events() {
     rig.publish(&["a"]);
     assert_eq!(rig.run().0, []);
 
-    rig.lease_request(2, pull());
+    rig.ask(pull(2));
     assert_eq!(rig.run().0, [(2, 1, 1)]);
 }
 
@@ -331,8 +321,9 @@ fn a_touch_sets_the_end_of_a_lease_for_the_next_leader_too() {
         rig.pull_one(1, proxy, lasting(HOUR_MS));
         rig.run();
         let lease = Lease { tenure: rig.tenure(), delivery: 1 };
-        let delivery = SettleDelivery { lease, settle: touch(proxy) };
-        rig.lease_request(3, LeaseRequest::Touch(TouchDelivery::new(delivery, length_ms)));
+        let mut settlement = Box::new(SettleReported::new(touch(proxy), Some(lease)));
+        settlement.length_ms = Some(length_ms);
+        rig.ask(Request::Settle { session: SessionId(3), settlement });
         assert_eq!(rig.run().1, [confirmed(9, proxy, 0).into()]);
         rig.crash();
         rig.join(2, proxy, PUSH);
@@ -400,13 +391,13 @@ fn a_late_original_cannot_release_what_its_repeat_has_taken() {
     for session in [1, 2] {
         rig.after(900);
         rig.join(session, proxy, Mode::Pull);
-        rig.lease_request(session, LeaseRequest::NamedPull(named.clone()));
+        rig.ask(Request::Pull { session: SessionId(session), pull: named.clone() });
         assert_eq!(rig.run().0, [(session, 1, 1)]);
     }
     let nacks = vec![wire::Nack { sequences: seqs(&[1]), delay_ms: wire::Nack::RELEASE }];
     let settle = wire::Settle { nacks, ..nack(proxy) };
-    let release = Request::Settle { session: SessionId(2), settle, lease: None };
-    rig.drive(|driver, state, now| driver.request(state, release, now));
+    let release = settlement(SessionId(2), settle, None);
+    rig.ask(release);
     rig.join(3, proxy, PUSH);
     assert_eq!(rig.after(900), []);
     assert_eq!(rig.after(1_200), [(3, 1, 2)]);
@@ -454,7 +445,7 @@ fn a_handover_waits_two_seconds_at_most_for_a_webhook() {
         let (mut rig, proxy) = Rig::recording(Qos::default(), &["a"]);
         rig.join_as(1, proxy, Mode::Pull, SessionKind::Internal);
         let consumer = ConsumerId { session: SESSION, handle: 7 };
-        rig.ask(Request::Pull { consumer, request: 1, events_max: 1, bytes_max: 99, wait_ms: 0 });
+        rig.ask(plain_pull(consumer, 1, (1, 99), 0));
         rig.run();
         rig.driver.begin_handover(rig.cluster.now());
         rig.after(1_999);
@@ -465,16 +456,4 @@ fn a_handover_waits_two_seconds_at_most_for_a_webhook() {
         rig.after(u64::from(!is_answered));
         assert!(rig.driver.is_ready_to_hand_over());
     }
-}
-
-/// Such a client could not claim them, so they would only wait.
-#[test]
-fn events_pushed_to_an_older_client_go_again_at_once() {
-    let (mut rig, proxy) = Rig::recording(Qos::default(), &["a"]);
-    rig.join_as(1, proxy, PUSH, SessionKind::Older);
-    rig.run();
-    rig.after(RECORDED_MS);
-    rig.crash();
-    rig.join(2, proxy, PUSH);
-    assert_eq!(rig.run().0, [(2, 1, 1)]);
 }

@@ -44,12 +44,6 @@ impl Filtering {
         Filtering { rig: Rig::new(), jobs, proposals, delivered: Vec::new(), messages: Vec::new() }
     }
 
-    /// Tells the driver that all members speak protocol version 14.
-    fn allow_version_14(&mut self) {
-        let Rig { cluster, driver, .. } = &mut self.rig;
-        cluster.read_pair(|state| driver.set_recording(&state, true, cluster.now()));
-    }
-
     /// Applies a command that changes the default channel.
     fn apply(&mut self, command: Command) -> Reply {
         let reply = self.rig.cluster.apply(command);
@@ -313,13 +307,7 @@ fn a_pull_without_a_wait_ends_when_the_backlog_is_evaluated() {
         let proxy = rig.proxy("p", "n = 1", Qos::default());
         rig.rig.attach(1, Attachment::Durable(proxy), Mode::Pull);
         let consumer = ConsumerId { session: SESSION, handle: 7 };
-        rig.rig.ask(Request::Pull {
-            consumer,
-            request: 1,
-            events_max: 9,
-            bytes_max: 99,
-            wait_ms: 0,
-        });
+        rig.rig.ask(plain_pull(consumer, 1, (9, 99), 0));
         rig.poll();
         assert_eq!(rig.messages, []);
         rig.run();

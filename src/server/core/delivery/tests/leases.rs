@@ -42,7 +42,7 @@ impl Rig {
     }
 
     pub(super) fn say_of(&mut self, settle: Settle, lease: Lease) -> Said {
-        self.ask(Request::Settle { session: SessionId(3), settle, lease: Some(lease) });
+        self.ask(settlement(SessionId(3), settle, Some(lease)));
         let (delivered, messages) = self.run();
         let [ServerMessage::SettleConfirmed(answer)] = &messages[..] else {
             panic!("{messages:?}")
@@ -161,8 +161,7 @@ fn a_puller_that_leaves_can_release_while_an_older_one_of_its_client_stays() {
         let (attachment, mode) = (Attachment::Durable(proxy), Mode::Pull);
         rig.ask(Request::Attach { consumer, attachment, mode, member, dead_letters: false });
     }
-    let pull =
-        |consumer| Request::Pull { consumer, request: 1, events_max: 1, bytes_max: 1, wait_ms: 0 };
+    let pull = |consumer| plain_pull(consumer, 1, (1, 1), 0);
     rig.ask(pull(newer));
     assert_eq!(rig.run().0, [(1, 1, 1)]);
     rig.ask(Request::Detach { consumer: newer });

@@ -115,7 +115,7 @@ fn acked_twice() -> (Rig, ProxyId, [(Command, u64); 2]) {
     let first = rig.proposal();
     rig.driver.disconnect(SESSION, Departure::Lost);
     rig.attach(2, Attachment::Durable(proxy), PUSH);
-    rig.ask(Request::Settle { session: SessionId(2), settle: settle(5, proxy, &[1]), lease: None });
+    rig.ask(settlement(SessionId(2), settle(5, proxy, &[1]), None));
     let second = rig.proposal();
     (rig, proxy, [first, second])
 }

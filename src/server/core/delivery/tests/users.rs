@@ -58,13 +58,7 @@ impl Rig {
         if place == Place::Left {
             rig.attach(ANNA, Attachment::Durable(proxy), Mode::Pull);
             let consumer = ConsumerId { session: SessionId(ANNA), handle: 7 };
-            rig.ask(Request::Pull {
-                consumer,
-                request: 1,
-                events_max: 1,
-                bytes_max: 99,
-                wait_ms: 0,
-            });
+            rig.ask(plain_pull(consumer, 1, (1, 99), 0));
         } else {
             rig.attach(ANNA, Attachment::Durable(proxy), PUSH);
         }
@@ -85,7 +79,7 @@ impl Rig {
         settle: Settle,
         lease: Option<Lease>,
     ) -> Option<SettleConfirmed> {
-        self.ask(Request::Settle { session: SessionId(session), settle, lease });
+        self.ask(settlement(SessionId(session), settle, lease));
         match &self.run().1[..] {
             [] => None,
             [ServerMessage::SettleConfirmed(answer)] => Some(answer.clone()),
@@ -226,7 +220,7 @@ async fn a_session_that_connected_before_the_tenure_is_restricted_in_it() {
     to_anna.take().await;
     let lease = Some(Lease { tenure: rig.cluster.tenure().unwrap(), delivery: 1 });
     to_bert.expect_confirmation();
-    handle.ask(Request::Settle { session: bert.id(), settle: ack(proxy), lease }).await;
+    handle.ask(settlement(bert.id(), ack(proxy), lease)).await;
     let answer = to_bert.take().await.pop_front();
     let Some(Outgoing::Message(ServerMessage::SettleConfirmed(answer))) = answer else { panic!() };
     assert_eq!(answer.refused.map(|refusal| refusal.code), Some(Code::NotAllowed));

@@ -8,7 +8,7 @@ use crate::core::machine::{Command, Target};
 use crate::core::session::machine_view::MachineView;
 use crate::core::session::protocol::Effect;
 use crate::types::{Code, LaneId, Name, OnFilterError, Qos, Rejection, Side, Start};
-use crate::wire::{Attach, AttachTarget, FILTERS_SINCE, FlowMode, Moved, ServerMessage, Skip};
+use crate::wire::{Attach, AttachTarget, FlowMode, Moved, ServerMessage, Skip};
 
 fn filtered(mut attach: Attach, expression: &str) -> Attach {
     let (AttachTarget::Durable { types, .. } | AttachTarget::Volatile { types, .. }) =
@@ -18,12 +18,10 @@ fn filtered(mut attach: Attach, expression: &str) -> Attach {
 }
 
 #[test]
-fn an_invalid_filter_is_refused_and_an_old_connection_gets_none() {
+fn an_invalid_filter_is_refused() {
     for attach in [durable(Qos::default()), volatile(FlowMode::Pull)] {
         let mut rig = Rig::new();
-        assert_eq!(failed(&rig.say(filtered(attach.clone(), "a == 1"))), Code::BadRequest);
-        rig.session.params.version = FILTERS_SINCE - 1;
-        assert_eq!(failed(&rig.say(filtered(attach, "a = 1"))), Code::VersionMismatch);
+        assert_eq!(failed(&rig.say(filtered(attach, "a == 1"))), Code::BadRequest);
         assert_eq!(rig.reply(), [], "nothing was proposed");
     }
 }
@@ -35,10 +33,8 @@ fn on_filter_error_is_checked_like_other_properties() {
     let mut rig = Rig::new();
     rig.say(Attach { consumer: 1, ..durable(Qos::default()) });
     rig.reply();
-    rig.say(durable(qos.clone()));
+    rig.say(durable(qos));
     assert_eq!(failed(&rig.reply()), Code::ProxyExists);
-    rig.session.params.version = FILTERS_SINCE - 1;
-    assert_eq!(failed(&rig.say(durable(qos))), Code::VersionMismatch);
 }
 
 /// Sets the filter of the default supplier admin.

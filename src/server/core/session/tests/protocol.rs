@@ -14,17 +14,13 @@ use crate::types::{
 };
 use crate::wire::{
     Attach, AttachTarget, ClientMessage, Credit, Detach, EventsBlockBuilder, FlowMode, LaneTarget,
-    Nack, OpenLane, PROTOCOL_VERSION, Ping, Publish, PublishAck, Pull, ServerMessage, Settle, Skip,
+    Nack, OpenLane, Ping, Publish, PublishAck, Pull, ServerMessage, Settle, Skip,
 };
 
 const PUSH: FlowMode = FlowMode::Push { credit_events: 10, credit_bytes: 1000 };
 
-const TERMS: SessionParams = SessionParams {
-    version: PROTOCOL_VERSION,
-    home: ClusterId(7),
-    event_bytes_max: 64,
-    member: None,
-};
+const TERMS: SessionParams =
+    SessionParams { home: ClusterId(7), event_bytes_max: 64, member: None };
 
 /// A session and its machine; proposals are applied when `reply` is called.
 pub(super) struct Rig {
@@ -206,10 +202,6 @@ fn what_comes_back_to_its_cluster_is_refused_and_can_be_stepped_over() {
     let effects = rig.reply();
     let [Effect::Send(ServerMessage::Done(_)), rest @ ..] = &effects[..] else { panic!() };
     assert_eq!((ack(rest).runs[0].first_seq, &ack(rest).refused), (3, &None));
-
-    rig.session.params.version = 8;
-    let effects = rig.say(crossing(lane, 5, &[&[8]]));
-    assert_eq!(refused(&effects), Some(Code::VersionMismatch), "no log has any before 9");
 }
 
 #[test]
@@ -482,7 +474,9 @@ fn pulls_and_credit_are_checked() {
     ] {
         assert_eq!(failed(&rig.say(bad)), Code::BadRequest);
     }
-    assert!(matches!(rig.say(pull).as_slice(), [Effect::Ask(Request::Pull { request: 3, .. })]));
+    assert!(
+        matches!(rig.say(pull).as_slice(), [Effect::Ask(Request::Pull { pull, .. })] if pull.leased.pull.request == 3)
+    );
     let credit = Credit { consumer: 7, events: 1, bytes: 1 };
     assert_eq!(rig.say(Credit { consumer: 99, ..credit }), [], "it may have gone just now");
     assert_eq!(closed(&rig.say(credit)), Code::BadRequest, "it pulls");

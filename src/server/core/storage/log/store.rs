@@ -112,8 +112,8 @@ impl LogStore {
         let _ = self.0.shared.busy_poll.set(poll);
     }
 
-    /// Gives the log its [journal](super::journal), unless it has one. Blocks. Afterwards no release
-    /// before 0.4.0 opens the directory. An error other than a full disk fails the log.
+    /// Gives the log its [journal](super::journal), unless it has one. Blocks. An error other than a
+    /// full disk fails the log.
     pub(crate) fn use_journal(&self, disk: &Arc<dyn Disk>) {
         let create = || {
             self.0.shared.check_dir()?;

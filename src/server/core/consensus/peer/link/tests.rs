@@ -17,8 +17,6 @@ const PATIENT: Duration = Duration::from_secs(20);
 struct Peer {
     net: MemNet,
     listener: MemListener,
-    /// The protocol version that the peer speaks.
-    version: u16,
     link: Link<TokioRuntime>,
     /// Shares its [`PeerRun`] with the first.
     other: Link<TokioRuntime>,
@@ -40,7 +38,7 @@ async fn peer() -> Peer {
     };
     let peer_run = PeerRun::new();
     let link = || Link::sharing(peer_run.clone(), target.clone(), dialer.clone(), env.clone());
-    Peer { net, listener, version: PROTOCOL_VERSION, link: link(), other: link() }
+    Peer { net, listener, link: link(), other: link() }
 }
 
 impl Peer {
@@ -62,7 +60,7 @@ impl Peer {
         assert_eq!((hello.service, hello.node), (Service::Peer, Some(NodeId(1))));
         assert_eq!((hello.token.as_str(), hello.incarnation), ("secret", 3));
         let welcome = Greeting::Welcome(Welcome {
-            version: self.version,
+            version: PROTOCOL_VERSION,
             cluster: CLUSTER,
             node: NodeId(node),
             incarnation,
@@ -213,31 +211,29 @@ async fn a_large_request_that_is_repeated_gets_ever_longer_up_to_what_the_slowes
 }
 
 #[tokio::test]
-async fn a_large_request_goes_in_parts_only_to_a_peer_that_knows_them() {
-    for version in [rpc::PARTS_SINCE - 1, rpc::PARTS_SINCE] {
-        let mut peer = Peer { version, ..peer().await };
-        let bulk: Bytes = (0..100_000u32).flat_map(u32::to_le_bytes).collect();
-        let (link, sent) = (peer.link.clone(), vec![bulk.slice(..9), bulk.slice(9..)]);
-        let asked = tokio::spawn(async move { link.call(&Request::Install, sent, PATIENT).await });
-        let (mut reader, mut writer) = peer.accept(2).await;
-        let (mut assembler, mut parts) = (Assembler::default(), 0);
-        let (id, whole) = loop {
-            let body = reader.read().await.unwrap().unwrap().body;
-            let (id, request, part) = rpc::decode(body.clone()).unwrap();
-            let Request::Part(head) = request else { break (id, body) };
-            parts += 1;
-            if let Some(whole) = assembler.add(head, &part).unwrap() {
-                break (id, whole);
-            }
-            let stored = rpc::encode(id, &Response::Stored).unwrap();
-            writer.write([FrameOut::new(RESPONSE, vec![stored])]).await.unwrap();
-        };
-        let (_, request, arrived) = rpc::decode::<Request>(whole).unwrap();
-        assert!(request == Request::Install && arrived == bulk);
-        assert_eq!(parts > 0, version == rpc::PARTS_SINCE);
-        respond(&mut writer, id, 7).await;
-        assert_eq!(term(asked.await.unwrap()), 7);
-    }
+async fn a_large_request_goes_in_parts() {
+    let mut peer = peer().await;
+    let bulk: Bytes = (0..100_000u32).flat_map(u32::to_le_bytes).collect();
+    let (link, sent) = (peer.link.clone(), vec![bulk.slice(..9), bulk.slice(9..)]);
+    let asked = tokio::spawn(async move { link.call(&Request::Install, sent, PATIENT).await });
+    let (mut reader, mut writer) = peer.accept(2).await;
+    let (mut assembler, mut parts) = (Assembler::default(), 0);
+    let (id, whole) = loop {
+        let body = reader.read().await.unwrap().unwrap().body;
+        let (id, request, part) = rpc::decode(body.clone()).unwrap();
+        let Request::Part(head) = request else { break (id, body) };
+        parts += 1;
+        if let Some(whole) = assembler.add(head, &part).unwrap() {
+            break (id, whole);
+        }
+        let stored = rpc::encode(id, &Response::Stored).unwrap();
+        writer.write([FrameOut::new(RESPONSE, vec![stored])]).await.unwrap();
+    };
+    let (_, request, arrived) = rpc::decode::<Request>(whole).unwrap();
+    assert!(request == Request::Install && arrived == bulk);
+    assert!(parts > 1, "{parts}");
+    respond(&mut writer, id, 7).await;
+    assert_eq!(term(asked.await.unwrap()), 7);
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{Call, CallError, REQUEST, Shared, length};
 use crate::core::consensus::peer::parts::take_front;
-use crate::core::consensus::peer::rpc::{self, PARTS_SINCE, PartHead, Request};
+use crate::core::consensus::peer::rpc::{self, PartHead, Request};
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
 use crate::transport::{ByteStream, FrameError, FrameOut, Writer};
@@ -14,8 +14,6 @@ use crate::transport::{ByteStream, FrameError, FrameOut, Writer};
 /// The writing half of a connection.
 pub(super) struct CallWriter<'a, S: ByteStream, E> {
     pub writer: &'a mut Writer<S>,
-    /// The protocol version of the connection.
-    pub version: u16,
     pub shared: &'a Shared,
     pub env: &'a E,
 }
@@ -23,11 +21,7 @@ pub(super) struct CallWriter<'a, S: ByteStream, E> {
 impl<S: ByteStream, E: Runtime> CallWriter<'_, S, E> {
     /// Writes a request. An error ends the connection.
     pub async fn write(&mut self, call: Call) -> Result<(), String> {
-        let Call { id, since, head, bulk } = call;
-        if since > self.version {
-            self.shared.answer(id, Err(CallError::Unspoken));
-            return Ok(());
-        }
+        let Call { id, head, bulk } = call;
         let bytes = length(&bulk);
         let mut rest: VecDeque<Bytes> = std::iter::once(head).chain(bulk).collect();
         if bytes == 0 {
@@ -62,7 +56,7 @@ impl<S: ByteStream, E: Runtime> CallWriter<'_, S, E> {
         if self.feed(id, body)? {
             self.shared.lock().window.sent_request(id, bytes);
         }
-        if self.has_parts() && self.shared.lock().window.wants_receipt() {
+        if has_parts() && self.shared.lock().window.wants_receipt() {
             self.feed_part(PartHead::EMPTY, Vec::new())?;
         }
         self.flush().await
@@ -72,18 +66,14 @@ impl<S: ByteStream, E: Runtime> CallWriter<'_, S, E> {
         while !self.shared.lock().window.has_room(bytes) {
             self.shared.room.notified().await;
         }
-        if self.has_parts() && self.shared.lock().window.wants_round_trip(self.env.monotonic()) {
+        if has_parts() && self.shared.lock().window.wants_round_trip(self.env.monotonic()) {
             self.feed_part(PartHead::EMPTY, Vec::new())?;
         }
         Ok(())
     }
 
-    fn has_parts(&self) -> bool {
-        self.version >= PARTS_SINCE && !planted(Bug::PatienceIsFlat)
-    }
-
     fn part_bytes(&self) -> usize {
-        if !self.has_parts() {
+        if !has_parts() {
             return usize::MAX;
         }
         self.shared.lock().window.part_bytes(self.env.monotonic())
@@ -116,6 +106,10 @@ impl<S: ByteStream, E: Runtime> CallWriter<'_, S, E> {
     async fn flush(&mut self) -> Result<(), String> {
         self.writer.flush().await.map_err(|error| error.to_string())
     }
+}
+
+fn has_parts() -> bool {
+    !planted(Bug::PatienceIsFlat)
 }
 
 fn encode(id: u64, part: PartHead) -> Result<Bytes, String> {

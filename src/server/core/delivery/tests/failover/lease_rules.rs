@@ -55,7 +55,7 @@ impl Job {
         let mut reported = SettleReported::new(settle, Some(self.first));
         reported.rule = rule;
         reported.length_ms = length_ms;
-        self.rig.lease_request(99, LeaseRequest::Reported(Box::new(reported)));
+        self.rig.ask(Request::Settle { session: SessionId(99), settlement: Box::new(reported) });
         let messages = self.rig.run().1;
         let [ServerMessage::SettleConfirmed(answer)] = &messages[..] else {
             panic!("{messages:?}")

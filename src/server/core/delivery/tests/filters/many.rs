@@ -6,7 +6,6 @@ use crate::core::machine::Batch;
 /// Proxy `n` wants the events that [`wanted_by`] makes for it, by type or by filter.
 fn selective(count: i64, by_type: bool) -> (Filtering, Vec<ProxyId>) {
     let mut rig = Filtering::new();
-    rig.allow_version_14();
     let channel = rig.rig.cluster.read(default_channel);
     let proxies = (0..count).map(|n| {
         let types = match by_type {
@@ -59,7 +58,6 @@ fn an_event_for_one_of_a_thousand_costs_few_bytes_of_log() {
 fn a_proxy_that_changes_or_goes_meanwhile_holds_up_no_others() {
     for (by_type, is_deleted) in [(true, true), (true, false), (false, true), (false, false)] {
         let (mut rig, proxies) = selective(5, by_type);
-        rig.apply(Command::BeginProtocol14);
         publish_and_pause(&mut rig, 0);
         assert!(
             rig.proposals.iter().any(|(command, _)| matches!(command, Command::SettleUnwanted(_)))
@@ -84,11 +82,7 @@ fn a_channel_names_the_proxies_behind_its_latest_definitions() {
     let since =
         |known| cluster.read(|machine| machine.channel(id).unwrap().redefined_proxies(known));
     assert_eq!((since(298), since(0)), (Some(proxies[298..].to_vec()), None));
-    // Older builds revise all proxies.
-    rig.set_filter(proxies[3], None);
-    assert_eq!(since(300), None);
-    rig.apply(Command::BeginProtocol14);
     rig.set_filter(proxies[4], None);
     rig.apply(Command::DeleteProxy { proxy: proxies[5] });
-    assert_eq!((since(301), since(300)), (Some(proxies[4..6].to_vec()), None));
+    assert_eq!(since(300), Some(proxies[4..6].to_vec()));
 }

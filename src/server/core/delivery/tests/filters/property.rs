@@ -23,8 +23,6 @@ struct World {
     proxies: Vec<Model>,
     /// The events that the plain subscriber got in this tenure.
     seen: Vec<Seq>,
-    /// Whether the leader may join the settlements of proxies.
-    has_version_14: bool,
 }
 
 fn text(remainder: i64) -> String {
@@ -50,16 +48,13 @@ impl World {
             Model { id, remainder: Some(0), pending, held: Vec::new(), acked }
         };
         let proxies = (0..PROXIES).map(proxy).collect();
-        let (events, seen, has_version_14) = (Vec::new(), Vec::new(), seed % 2 == 1);
-        let mut world = World { rig, random, events, proxies, seen, has_version_14 };
+        let (events, seen) = (Vec::new(), Vec::new());
+        let mut world = World { rig, random, events, proxies, seen };
         world.attach();
         world
     }
 
     fn attach(&mut self) {
-        if self.has_version_14 {
-            self.rig.allow_version_14();
-        }
         let mode = Mode::Push { events: 10_000, bytes: 1 << 20 };
         for (session, proxy) in (0..).zip(&mut self.proxies) {
             proxy.held.clear();
@@ -94,7 +89,7 @@ impl World {
             false => settle.nacks.push(Nack { sequences: seqs(&[seq]), delay_ms: 50 * (seq % 2) }),
         }
         let session = SessionId(index as u64);
-        self.rig.rig.ask(Request::Settle { session, settle, lease: None });
+        self.rig.rig.ask(settlement(session, settle, None));
     }
 
     fn step(&mut self) {

@@ -1,0 +1,59 @@
+//! The gates: what a peer of [`PROTOCOL_VERSION_MIN`] lacks. This file is their only home.
+//!
+//! Each is a constant made by [`Feature::new`]. When the minimum rises, the build fails at every gate that all
+//! peers pass, so that it is deleted together with the branch for older peers. There is none while the
+//! minimum is the newest version.
+
+use super::PROTOCOL_VERSION_MIN;
+
+/// Something that only peers of a later protocol version have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Feature {
+    since: u16,
+}
+
+impl Feature {
+    /// The feature that protocol version `since` introduces.
+    ///
+    /// ```
+    /// use aqueduct_client::wire::{PROTOCOL_VERSION_MIN, features::Feature};
+    /// const GATE: Feature = Feature::new(PROTOCOL_VERSION_MIN + 1);
+    /// ```
+    ///
+    /// # Panics
+    /// If every peer has that version. In a constant, that fails the build:
+    ///
+    /// ```compile_fail,E0080
+    /// use aqueduct_client::wire::{PROTOCOL_VERSION_MIN, features::Feature};
+    /// const GATE: Feature = Feature::new(PROTOCOL_VERSION_MIN);
+    /// ```
+    pub const fn new(since: u16) -> Feature {
+        assert!(
+            since > PROTOCOL_VERSION_MIN,
+            "every peer has this feature: delete its gate, and the branch for older peers"
+        );
+        Feature { since }
+    }
+
+    /// Whether a peer that speaks `version` has it.
+    pub const fn is_in(self, version: u16) -> bool {
+        version >= self.since
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gate_of_the_next_version_tells_the_peers_apart() {
+        const GATE: Feature = Feature::new(PROTOCOL_VERSION_MIN + 1);
+        assert!(!GATE.is_in(PROTOCOL_VERSION_MIN) && GATE.is_in(PROTOCOL_VERSION_MIN + 1));
+    }
+
+    #[test]
+    #[should_panic(expected = "delete its gate")]
+    fn a_gate_that_every_peer_passes_cannot_be_made() {
+        Feature::new(PROTOCOL_VERSION_MIN);
+    }
+}
