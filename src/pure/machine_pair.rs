@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::dispatch::{FilterView, KeyQos, PageView, ProxyView, SlotView, StateView};
+use crate::dispatch::{FilterView, PageView, ProxyView, SlotView, StateView};
 use crate::leases::{JobRecords, LeaseTable};
 use crate::machine::{Channel, ContentFilter, Machine, Proxy, RecordedOutcome, Slot, is_of_bridge};
 use crate::planted::{Bug, planted};
-use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, Outcome, ProxyId,
     Scheduling, Seq, SeqRange, SeqRanges, Side, Timestamp, TypeId,
@@ -289,18 +288,6 @@ impl StateView for MachinePair<'_> {
             fencing: held.map_or(0, Proxy::fencing),
             start_seq: proxy.start_seq(),
         })
-    }
-
-    fn key_qos(&self, proxy: ProxyId) -> KeyQos {
-        let Some(proxy) = self.of_proxy(proxy).proxy(proxy) else { return KeyQos::default() };
-        KeyQos {
-            fair_by_key: proxy.fair_by_key,
-            max_in_flight_per_key: proxy.max_in_flight_per_key,
-        }
-    }
-
-    fn timing(&self, proxy: ProxyId) -> ProxyTiming {
-        self.of_proxy(proxy).proxy(proxy).map(Proxy::timing).unwrap_or_default()
     }
 
     fn rate_used(&self, proxy: ProxyId) -> Option<Timestamp> {

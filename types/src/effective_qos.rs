@@ -52,6 +52,10 @@ pub struct ProxyQos {
     pub order: Order,
     /// Whether events with the same ordering key are delivered one at a time.
     pub by_key: bool,
+    /// Whether keys take turns.
+    pub fair_by_key: bool,
+    /// The most unsettled deliveries of one key; 0 means no limit.
+    pub max_in_flight_per_key: u32,
     /// Which event is discarded beyond `max_events`.
     pub discard: Discard,
     /// The limit on unsettled events; 0 means no limit.
@@ -71,16 +75,22 @@ pub struct ProxyQos {
     pub weight: u32,
     /// The proxy's priority under [`Scheduling::Priority`].
     pub urgency: i16,
-    /// The most deliveries per `rate_limit_period`, which is a second unless it is set; 0 means no limit.
+    /// The most deliveries per `rate_period_ms`; 0 means no limit.
     pub rate: u64,
+    /// The period of `rate`, in milliseconds.
+    pub rate_period_ms: u64,
     /// The delays before a failed event is redelivered.
     pub backoff: RedeliveryDelays,
+    /// The limit up to which those delays double, in milliseconds; 0 means that they do not.
+    pub delay_max_ms: u64,
     /// The lease of a delivery, in milliseconds.
     pub ack_wait_ms: u64,
     /// The number of failed deliveries that dead-letters an event; 0 means no limit.
     pub max_deliveries: u32,
     /// The limit on delivered but unsettled events, over all clients of the proxy.
     pub max_in_flight: u32,
+    /// The most events that consumers may hold at once; 0 means no limit.
+    pub max_running: u64,
     /// Whether one client receives all events while the others stand by.
     pub exclusive: bool,
     /// The proxy is deleted after this many milliseconds without a client; 0 means never.
@@ -106,6 +116,8 @@ impl ProxyQos {
         ProxyQos {
             order,
             by_key: value(QosKey::ORDER_BY_KEY) != 0,
+            fair_by_key: value(QosKey::FAIR_BY_KEY) != 0,
+            max_in_flight_per_key: value(QosKey::MAX_IN_FLIGHT_PER_KEY).unsigned_abs() as u32,
             discard: discard(value(QosKey::DISCARD_POLICY)),
             max_events: value(QosKey::MAX_EVENTS_PER_CONSUMER).unsigned_abs(),
             timeout_ms: timeout.unsigned_abs(),
@@ -116,11 +128,14 @@ impl ProxyQos {
             weight: value(QosKey::SCHEDULING_WEIGHT).unsigned_abs() as u32,
             urgency: value(QosKey::SCHEDULING_PRIORITY) as i16,
             rate: value(QosKey::RATE_LIMIT).unsigned_abs(),
+            rate_period_ms: value(QosKey::RATE_LIMIT_PERIOD).unsigned_abs(),
             backoff: RedeliveryDelays::of_number(value(QosKey::REDELIVERY_DELAY))
                 .unwrap_or(RedeliveryDelays::NONE),
+            delay_max_ms: value(QosKey::REDELIVERY_DELAY_MAX).unsigned_abs(),
             ack_wait_ms: value(QosKey::ACK_WAIT).unsigned_abs(),
             max_deliveries: value(QosKey::MAX_DELIVERIES).unsigned_abs() as u32,
             max_in_flight: value(QosKey::MAX_IN_FLIGHT).unsigned_abs() as u32,
+            max_running: value(QosKey::MAX_RUNNING).unsigned_abs(),
             exclusive: value(QosKey::EXCLUSIVE_CONSUMER) != 0,
             inactivity_ms: value(QosKey::INACTIVITY_EXPIRY).unsigned_abs(),
         }
@@ -129,34 +144,6 @@ impl ProxyQos {
     /// Whether the proxy discards or expires events even while no consumer is attached.
     pub fn acts_alone(&self) -> bool {
         self.max_events > 0 || self.timeout_ms > 0
-    }
-}
-
-/// More of a proxy's effective QoS. [`ProxyQos`] is released, and cannot grow.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ProxyTiming {
-    /// The period of [`ProxyQos::rate`], in milliseconds.
-    pub rate_period_ms: u64,
-    /// The limit up to which redelivery delays double, in milliseconds; 0 means that they do not.
-    pub delay_max_ms: u64,
-    /// The most events that consumers may hold at once; 0 means no limit.
-    pub max_running: u64,
-}
-
-impl Default for ProxyTiming {
-    fn default() -> ProxyTiming {
-        ProxyTiming::resolve(&[])
-    }
-}
-
-impl ProxyTiming {
-    /// The effective values of `levels`, which lists the lowest level first.
-    pub fn resolve(levels: &[&Qos]) -> ProxyTiming {
-        ProxyTiming {
-            rate_period_ms: QosKey::RATE_LIMIT_PERIOD.resolve(levels).unsigned_abs(),
-            delay_max_ms: QosKey::REDELIVERY_DELAY_MAX.resolve(levels).unsigned_abs(),
-            max_running: QosKey::MAX_RUNNING.resolve(levels).unsigned_abs(),
-        }
     }
 }
 

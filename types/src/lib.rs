@@ -109,7 +109,6 @@ pub mod unstable {
     pub use crate::cloud_event::attributes::is_reserved_attribute;
     pub use crate::cloud_event::data::Data as CloudData;
     pub use crate::cloud_event::json::split_cloud_event;
-    pub use crate::effective_qos::ProxyTiming;
     pub use crate::order_key::read_key;
     pub use crate::qos::QosEntry;
     pub use crate::qos::key::FOREVER;

@@ -168,13 +168,11 @@ impl Dispatcher {
         self.by_channel.entry(known.channel).or_default().insert(Owner::Proxy(proxy));
         let (tenure, handed_over) = (self.tenure, self.handed_over);
         let make = || {
-            let mut queue =
-                Queue::new(proxy, known.clone(), view.key_qos(proxy), tenure, handed_over);
+            let mut queue = Queue::new(proxy, known.clone(), tenure, handed_over);
             let records = view.leases(proxy);
             queue.records.is_on = records.is_some();
             queue.records.has_earlier = records.is_some_and(|records| !records.is_empty());
             queue.seek_end = view.seek_end(proxy);
-            queue.timing = view.timing(proxy);
             queue.rate = view.rate_used(proxy).map(Rate::empty_at).unwrap_or_default();
             queue
         };
@@ -647,7 +645,6 @@ impl Dispatcher {
         self.refresh_if_stale(view, known.channel, now);
         let Some(queue) = self.queues.get_mut(&proxy) else { return 0 };
         queue.update_definition(known);
-        queue.timing = view.timing(proxy);
         queue.forget_cancelled(view);
         queue.pass_time(view, now);
         let index = self.indexes.entry(queue.definition.channel).or_default();

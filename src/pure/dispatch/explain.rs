@@ -148,7 +148,7 @@ impl Dispatcher {
             queue.take_filter_results(view, index);
             self.run_queue.wake(Owner::Proxy(proxy));
         }
-        let idle = Queue::new(proxy, definition, view.key_qos(proxy), self.tenure, true);
+        let idle = Queue::new(proxy, definition, self.tenure, true);
         let queue = self.queues.get(&proxy).unwrap_or(&idle);
         let has_demand = queue.receivers().any(|consumer| self.consumers.wants(consumer));
         let blocked = queue.blocked(has_demand);
@@ -205,11 +205,11 @@ impl Queue {
             self.definition.is_suspended.then_some(Wait::Resume),
             stalled.map(|filter| Wait::Unreadable(filter.watermark)),
             is_full.then_some(Wait::InFlightLimit(service.max_in_flight)),
-            (self.running_room() == 0).then_some(Wait::RunningLimit(self.timing.max_running)),
+            (self.running_room() == 0).then_some(Wait::RunningLimit(service.max_running)),
             self.attached.is_empty().then(|| self.wait_for_worker()),
             (self.is_halted() || self.receivers().next().is_none()).then_some(Wait::Holder),
             (!has_demand).then_some(Wait::Demand),
-            self.rate.next_due().map(|_| Wait::RateLimit(service.rate, self.timing.rate_period_ms)),
+            self.rate.next_due().map(|_| Wait::RateLimit(service.rate, service.rate_period_ms)),
             self.pacing.next_due().map(Wait::Pacing),
         ];
         obstacles.into_iter().flatten().next()

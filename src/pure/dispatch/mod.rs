@@ -93,5 +93,5 @@ pub use flow::demand::Terms;
 pub use pages::{Need, PageRead, Readers, Shares};
 pub use proxy::failures::{Failure, Reasons};
 pub use proxy::{claims::Claim, records::Protected, repeats::Repeat};
-pub use view::{FilterView, KeyQos, PageView, ProxyView, SlotView, StateView};
+pub use view::{FilterView, PageView, ProxyView, SlotView, StateView};
 pub use workers::WorkerKey;

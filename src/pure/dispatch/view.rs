@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use crate::leases::{JobRecords, LeaseTable};
-use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
     PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
@@ -147,14 +146,8 @@ pub trait StateView {
     /// A durable proxy; `None` if there is no such proxy.
     fn proxy(&self, proxy: ProxyId) -> Option<ProxyView>;
 
-    /// The proxy's effective properties about keys.
-    fn key_qos(&self, proxy: ProxyId) -> KeyQos;
-
     /// Whether the proxy holds the exports of a bridge that an operator has paused.
     fn is_of_paused_bridge(&self, proxy: ProxyId) -> bool;
-
-    /// The period of the proxy's rate limit, and the limit of its delays.
-    fn timing(&self, proxy: ProxyId) -> ProxyTiming;
 
     /// The proxy's latest recorded delivery under a rate limit of less than one event a second.
     fn rate_used(&self, proxy: ProxyId) -> Option<Timestamp>;
@@ -269,14 +262,6 @@ pub struct FilterView {
     /// Every unsettled event before this sequence has passed.
     pub watermark: Seq,
     pub on_error: OnFilterError,
-}
-
-/// A proxy's properties about keys.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct KeyQos {
-    pub fair_by_key: bool,
-    /// 0: no limit.
-    pub max_in_flight_per_key: u32,
 }
 
 /// A durable proxy's definition.

@@ -22,8 +22,9 @@ impl Dispatcher {
     ) {
         self.report(proxy, |queue| {
             let has_own = queue.definition.service.backoff != RedeliveryDelays::NONE
-                || queue.timing.delay_max_ms > 0;
-            let max_ms = if has_own { queue.timing.delay_max_ms } else { DEFAULT_DELAY_MAX_MS };
+                || queue.definition.service.delay_max_ms > 0;
+            let max_ms =
+                if has_own { queue.definition.service.delay_max_ms } else { DEFAULT_DELAY_MAX_MS };
             for seq in queue.in_flight_at(from, ranges) {
                 let until = queue.pause_up_to(seq, max_ms, now);
                 queue.nack(SeqRange::one(seq), from, until, reasons, now);
@@ -66,7 +67,7 @@ impl Queue {
 
     /// The end of the proxy's delay for an event that fails now.
     pub(super) fn pause_after(&self, seq: Seq, now: Timestamp) -> Option<Timestamp> {
-        self.pause_up_to(seq, self.timing.delay_max_ms, now)
+        self.pause_up_to(seq, self.definition.service.delay_max_ms, now)
     }
 
     fn pause_up_to(&self, seq: Seq, max_ms: u64, now: Timestamp) -> Option<Timestamp> {

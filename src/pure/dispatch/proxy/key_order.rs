@@ -15,7 +15,7 @@ use roaring::RoaringTreemap;
 use super::place_set::{Place, PlaceSet};
 use super::window::State;
 use crate::dispatch::channel::index::Rank;
-use crate::dispatch::{KeyQos, ProxyView, Wait};
+use crate::dispatch::{ProxyView, Wait};
 use crate::types::{OrderKey, Seq, SeqRange, limits};
 
 /// The most blocks of waiting events in a proxy. A block has up to 64 events, and takes about 50 bytes.
@@ -42,12 +42,12 @@ pub(crate) struct KeyRules {
 }
 
 impl KeyRules {
-    pub fn of(proxy: &ProxyView, keys: KeyQos) -> KeyRules {
-        let in_flight_max = Some(keys.max_in_flight_per_key).filter(|max| *max > 0);
-        let shares_window = keys.fair_by_key || in_flight_max.is_some();
+    pub fn of(proxy: &ProxyView) -> KeyRules {
+        let in_flight_max = Some(proxy.service.max_in_flight_per_key).filter(|max| *max > 0);
+        let shares_window = proxy.service.fair_by_key || in_flight_max.is_some();
         KeyRules {
             is_ordered: proxy.service.by_key,
-            is_fair: keys.fair_by_key,
+            is_fair: proxy.service.fair_by_key,
             in_flight_max,
             retries_max: shares_window.then(|| proxy.service.max_in_flight.div_ceil(RETRY_SHARE)),
         }
@@ -193,9 +193,8 @@ impl KeyOrder {
     }
 
     /// Whether the rules have changed, or the sets consist mostly of forgotten events.
-    pub fn needs_rebuild(&self, proxy: &ProxyView, keys: KeyQos) -> bool {
-        self.rules != KeyRules::of(proxy, keys)
-            || self.stored > 2 * self.waiting_count + FORGOTTEN_MAX
+    pub fn needs_rebuild(&self, proxy: &ProxyView) -> bool {
+        self.rules != KeyRules::of(proxy) || self.stored > 2 * self.waiting_count + FORGOTTEN_MAX
     }
 
     /// The state of a key, to be changed. A new key goes just before the one that was served last:

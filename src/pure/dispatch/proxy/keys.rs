@@ -80,7 +80,7 @@ impl Queue {
     /// Rebuilds the key state after the proxy's order changed. Waiting events are found again
     /// later.
     pub fn rebuild_key_order(&mut self, view: &impl StateView) {
-        let rules = KeyRules::of(&self.definition, view.key_qos(self.id));
+        let rules = KeyRules::of(&self.definition);
         let before = std::mem::replace(&mut self.key_order, KeyOrder::new(rules));
         self.key_order.has_batches = before.has_batches;
         for (seq, event) in before.outstanding {

@@ -18,10 +18,9 @@ use crate::dispatch::settle::pending::PendingSettlements;
 use crate::dispatch::settle::proposals::Proposals;
 use crate::dispatch::settle::subjects::Subjects;
 use crate::dispatch::settle::type_filter::TypeFilter;
-use crate::dispatch::{Action, ConsumerKey, Departure, KeyQos, ProxyView, StateView, UserKey};
+use crate::dispatch::{Action, ConsumerKey, Departure, ProxyView, StateView, UserKey};
 use crate::fairness::{Precedence, RoundRobin};
 use crate::planted::{Bug, planted};
-use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ConsumerIdentity, Delay, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, limits,
 };
@@ -82,7 +81,6 @@ pub(crate) struct Queue {
     pub(crate) proposals: Proposals,
     pub(crate) pacing: Pacing,
     pub(crate) rate: Rate,
-    pub(crate) timing: ProxyTiming,
     /// Events before this sequence were already checked against the proxy's timeout.
     pub(crate) timed_out: Seq,
     /// When the next event times out.
@@ -112,13 +110,7 @@ pub(crate) struct Queue {
 
 impl Queue {
     /// Creates the state. `handed_over`: the previous leader handed over in order.
-    pub fn new(
-        id: ProxyId,
-        definition: ProxyView,
-        keys: KeyQos,
-        tenure: Tenure,
-        handed_over: bool,
-    ) -> Queue {
+    pub fn new(id: ProxyId, definition: ProxyView, tenure: Tenure, handed_over: bool) -> Queue {
         let type_filter = TypeFilter::new(definition.start_seq, definition.start_seq);
         Queue {
             id,
@@ -128,9 +120,8 @@ impl Queue {
             timeout_due: None,
             pacing: Pacing::default(),
             rate: Rate::default(),
-            timing: ProxyTiming::default(),
             heads_to_count: if handed_over { 0 } else { definition.service.max_in_flight },
-            key_order: KeyOrder::new(KeyRules::of(&definition, keys)),
+            key_order: KeyOrder::new(KeyRules::of(&definition)),
             definition,
             window: Window::default(),
             sole_user: None,
@@ -176,7 +167,10 @@ impl Queue {
     }
 
     pub fn rate_limit(&self) -> Limit {
-        Limit { events: self.definition.service.rate, period_ms: self.timing.rate_period_ms }
+        Limit {
+            events: self.definition.service.rate,
+            period_ms: self.definition.service.rate_period_ms,
+        }
     }
 
     pub fn join(&mut self, consumer: ConsumerKey, identity: ConsumerIdentity) {

@@ -114,7 +114,7 @@ impl Queue {
 
     /// How many more events consumers may hold.
     pub fn running_room(&self) -> u64 {
-        match self.timing.max_running {
+        match self.definition.service.max_running {
             0 => u64::MAX,
             max => max.saturating_sub(self.in_flight()),
         }

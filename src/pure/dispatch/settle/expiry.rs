@@ -22,7 +22,7 @@ impl Queue {
         now: Timestamp,
     ) -> bool {
         if !self.progress.fits(&self.definition.service)
-            || self.key_order.needs_rebuild(&self.definition, view.key_qos(self.id))
+            || self.key_order.needs_rebuild(&self.definition)
         {
             self.reorder(view);
         }

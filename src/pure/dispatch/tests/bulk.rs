@@ -108,8 +108,7 @@ fn a_pull_ends_after_its_events() {
 #[test]
 fn what_is_at_a_consumer_goes_to_nobody_else_when_a_verdict_on_it_falls() {
     let facts = facts(2, ProxyQos::default());
-    let mut queue =
-        Queue::new(PROXY, facts.proxy(PROXY).unwrap(), facts.key_qos(PROXY), Tenure(1), false);
+    let mut queue = Queue::new(PROXY, facts.proxy(PROXY).unwrap(), Tenure(1), false);
     let state =
         State::InFlight { consumer: ConsumerKey(1), since: Timestamp(0), due: Timestamp(9) };
     queue.window.add(WindowEntry {

@@ -3,11 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::dispatch::{
-    Action, FilterView, KeyQos, PageView, ProxyView, Settlement, SlotView, StateView,
-};
+use crate::dispatch::{Action, FilterView, PageView, ProxyView, Settlement, SlotView, StateView};
 use crate::leases::{JobRecords, LeaseTable};
-use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
     Outcome, PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp,
@@ -42,8 +39,6 @@ pub struct FakeFacts {
 #[derive(Debug)]
 pub struct FakeProxy {
     pub facts: ProxyView,
-    pub keys: KeyQos,
-    pub timing: ProxyTiming,
     pub interest: Interest,
     pub settled: BTreeMap<Seq, Outcome>,
     pub attempts: BTreeMap<Seq, u32>,
@@ -125,15 +120,7 @@ impl FakeFacts {
         };
         self.definitions += 1;
         let (settled, attempts, delays) = Default::default();
-        let proxy = FakeProxy {
-            timing: ProxyTiming::default(),
-            facts,
-            keys: KeyQos::default(),
-            interest: Interest::default(),
-            settled,
-            attempts,
-            delays,
-        };
+        let proxy = FakeProxy { facts, interest: Interest::default(), settled, attempts, delays };
         self.proxies.insert(id, proxy);
     }
 
@@ -311,10 +298,6 @@ impl StateView for FakeFacts {
         (self.exists && channel == CHANNEL).then(|| self.end())
     }
 
-    fn key_qos(&self, proxy: ProxyId) -> KeyQos {
-        self.proxies.get(&proxy).map(|proxy| proxy.keys).unwrap_or_default()
-    }
-
     fn proxy(&self, proxy: ProxyId) -> Option<ProxyView> {
         let mut known = self.proxies.get(&proxy)?.facts.clone();
         if !known.service.exclusive {
@@ -379,10 +362,6 @@ impl StateView for FakeFacts {
 
     fn is_of_paused_bridge(&self, _proxy: ProxyId) -> bool {
         false
-    }
-
-    fn timing(&self, proxy: ProxyId) -> ProxyTiming {
-        self.proxies.get(&proxy).map(|proxy| proxy.timing).unwrap_or_default()
     }
 
     fn rate_used(&self, _proxy: ProxyId) -> Option<Timestamp> {

@@ -148,8 +148,8 @@ fn every_delivery_is_the_one_that_the_model_of_fairness_chooses() {
         };
         let top_priority = random.i16(0..2);
         let mut rig = Rig::new(|proxy| {
-            proxy.keys.fair_by_key = model.is_fair;
-            proxy.keys.max_in_flight_per_key = model.limit;
+            proxy.facts.service.fair_by_key = model.is_fair;
+            proxy.facts.service.max_in_flight_per_key = model.limit;
             proxy.facts.service.by_key = model.is_ordered;
             proxy.facts.service.order =
                 if top_priority > 0 { Order::Priority } else { Order::Fifo };
@@ -195,9 +195,9 @@ fn every_delivery_is_the_one_that_the_model_of_fairness_chooses() {
 fn a_long_backlog_of_one_key_is_read_in_several_polls_and_blocks_no_other_key() {
     const BACKLOG: usize = 5 * limits::DISPATCH_EVENTS_MAX;
     let rules: [fn(&mut FakeProxy); 3] = [
-        |proxy| proxy.keys.fair_by_key = true,
+        |proxy| proxy.facts.service.fair_by_key = true,
         |proxy| proxy.facts.service.by_key = true,
-        |proxy| proxy.keys.max_in_flight_per_key = 1,
+        |proxy| proxy.facts.service.max_in_flight_per_key = 1,
     ];
     for rule in rules {
         let mut rig = Rig::new(rule);
@@ -214,7 +214,7 @@ fn a_long_backlog_of_one_key_is_read_in_several_polls_and_blocks_no_other_key() 
 #[test]
 fn the_retries_of_one_key_leave_room_in_the_window() {
     let mut rig = Rig::new(|proxy| {
-        proxy.keys.max_in_flight_per_key = 1;
+        proxy.facts.service.max_in_flight_per_key = 1;
         proxy.facts.service.max_in_flight = 8;
     });
     rig.publish(1, 20, 0);
@@ -235,12 +235,12 @@ fn a_changed_limit_counts_the_events_in_flight() {
     let mut rig = Rig::new(|_| {});
     rig.publish(1, 6, 0);
     assert_eq!(rig.pull(3), [1, 2, 3]);
-    rig.define(|proxy| proxy.keys.max_in_flight_per_key = 2);
+    rig.define(|proxy| proxy.facts.service.max_in_flight_per_key = 2);
     rig.nack(1, 0);
     assert_eq!(rig.pull(9), NOTHING);
-    rig.define(|proxy| proxy.keys.max_in_flight_per_key = 4);
+    rig.define(|proxy| proxy.facts.service.max_in_flight_per_key = 4);
     assert_eq!(rig.pull(9), [1, 4]);
-    rig.define(|proxy| proxy.keys.max_in_flight_per_key = 0);
+    rig.define(|proxy| proxy.facts.service.max_in_flight_per_key = 0);
     assert_eq!(rig.pull(9), [5, 6]);
 }
 

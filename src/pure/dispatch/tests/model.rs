@@ -656,7 +656,11 @@ impl ProxyModel {
 }
 
 fn max_running(facts: &FakeFacts, id: ProxyId) -> usize {
-    Some(facts.timing(id).max_running as usize).filter(|max| *max > 0).unwrap_or(usize::MAX)
+    facts
+        .proxy(id)
+        .map(|known| known.service.max_running as usize)
+        .filter(|max| *max > 0)
+        .unwrap_or(usize::MAX)
 }
 
 /// The whole model.

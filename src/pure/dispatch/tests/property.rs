@@ -225,7 +225,7 @@ impl World {
                 known.service.max_deliveries = (b / 5 % 4) as u32;
             }
         }
-        self.facts.proxies.get_mut(&id).unwrap().timing.max_running =
+        self.facts.proxies.get_mut(&id).unwrap().facts.service.max_running =
             [0, 0, 1, 4][(b / 11 % 4) as usize];
         self.facts.definitions += 1;
         self.tell();

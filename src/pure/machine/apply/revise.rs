@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use crate::machine::old_rules::OldRule;
 use crate::machine::{Channel, Machine, Proxy, Reply, Target};
-use crate::types::unstable::ProxyTiming;
-use crate::types::{ChannelId, ChannelQos, OnFilterError, ProxyId, ProxyQos, QosKey, Side};
+use crate::types::{ChannelId, ChannelQos, OnFilterError, ProxyId, ProxyQos, Side};
 
 impl Machine {
     /// Handles the changed definition of a target, which is on this side of this channel.
@@ -115,18 +114,6 @@ fn inherit(proxy: &mut Arc<Proxy>, channel: &Channel) {
     if (proxy.service, proxy.delivery_suspended) != (service, delivery_suspended) {
         let proxy = Arc::make_mut(proxy);
         (proxy.service, proxy.delivery_suspended) = (service, delivery_suspended);
-    }
-    let value = |key: QosKey| key.resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
-    let is_fair = value(QosKey::FAIR_BY_KEY) != 0;
-    let per_key = value(QosKey::MAX_IN_FLIGHT_PER_KEY).unsigned_abs() as u32;
-    if proxy.fair_by_key != is_fair || proxy.max_in_flight_per_key != per_key {
-        let proxy = Arc::make_mut(proxy);
-        proxy.fair_by_key = is_fair;
-        proxy.max_in_flight_per_key = per_key;
-    }
-    let timing = ProxyTiming::resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
-    if proxy.timing != timing {
-        Arc::make_mut(proxy).timing = timing;
     }
     let on_error = OnFilterError::resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
     if let Some(selection) = proxy.changed_selection(admin.types, on_error) {

@@ -15,7 +15,6 @@ use self::filter::{FilterState, Selection};
 use self::settled::Settled;
 use super::state_hash::{self, HashKind, HashSum};
 use crate::leases::{JobRecords, LeaseTable};
-use crate::types::unstable::ProxyTiming;
 use crate::types::{
     ChannelId, ConsumerIdentity, Counts, Delay, Name, ProxyId, ProxyQos, Qos, Seq, SeqRange,
     SeqRanges, Subscription, Timestamp,
@@ -37,13 +36,6 @@ pub struct Proxy {
     /// The effective QoS, derived from the proxy, its admin and its channel.
     #[serde(skip)]
     pub(super) service: ProxyQos,
-    /// Derived likewise. `ProxyQos` is released, and cannot grow.
-    #[serde(skip)]
-    pub(crate) fair_by_key: bool,
-    #[serde(skip)]
-    pub(crate) max_in_flight_per_key: u32,
-    #[serde(skip)]
-    pub(super) timing: ProxyTiming,
     /// The latest delivery under a rate limit of less than one event a second. Serialized in a separate
     /// snapshot section, which builds before protocol version 16 lack.
     #[serde(skip)]
@@ -121,9 +113,6 @@ impl Proxy {
             suspended: false,
             types: Subscription::default(),
             service: ProxyQos::default(),
-            fair_by_key: false,
-            max_in_flight_per_key: 0,
-            timing: ProxyTiming::default(),
             rate_used: None,
             delivery_suspended: false,
             selection: Arc::default(),
@@ -143,11 +132,6 @@ impl Proxy {
             obsolete: SeqRanges::new(),
             seeks: Seeks::default(),
         }
-    }
-
-    /// The effective period of its rate limit, and the limit of its delays.
-    pub fn timing(&self) -> ProxyTiming {
-        self.timing
     }
 
     pub fn id(&self) -> ProxyId {

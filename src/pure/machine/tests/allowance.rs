@@ -79,7 +79,7 @@ fn a_proxy_that_is_created_fair_begins_version_15_and_stays_fair_in_a_snapshot()
     world.apply(create).unwrap();
     let restored = Machine::decode(&world.machine.encode()).unwrap();
     assert!(restored.level() >= ProtocolLevel::V15);
-    assert!(restored.proxies(CHANNEL).any(|proxy| proxy.fair_by_key));
+    assert!(restored.proxies(CHANNEL).any(|proxy| proxy.service().fair_by_key));
 }
 
 proptest! {

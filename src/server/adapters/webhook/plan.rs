@@ -58,7 +58,7 @@ pub(super) fn plans(machine: &Machine, policy: &Arc<Policy>) -> BTreeMap<ProxyId
             blocked: obstacle(machine, proxy, webhook, policy),
             max_deliveries: service.max_deliveries,
             delays: service.backoff,
-            delay_max_ms: proxy.timing().delay_max_ms,
+            delay_max_ms: service.delay_max_ms,
             time_limit: Duration::from_millis(service.ack_wait_ms).min(REQUEST_TIME_MAX),
             connections: (CONNECTIONS_MAX / count).clamp(1, CONNECTIONS_EACH_MAX),
             bytes: REQUEST_BYTES_MAX / count,
