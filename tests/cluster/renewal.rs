@@ -97,9 +97,8 @@ async fn an_embedded_node_that_waits_for_its_cluster_follows_a_swapped_link() {
             symlink(format!("..data/{name}"), path(name)).unwrap();
             Some(path(name))
         });
-    let config = &mut settings.config;
-    [config.listen, config.admin, config.http] = ["127.0.0.1:0"; 3].map(String::from);
-    (config.peer, config.data_dir, config.ballast) = (own.clone(), path("data"), ByteSize(0));
+    [settings.listen, settings.admin, settings.http] = ["127.0.0.1:0"; 3].map(String::from);
+    (settings.peer, settings.data_dir, settings.ballast) = (own.clone(), path("data"), ByteSize(0));
     let (stop, stopping) = watch(false);
     let node = tokio::spawn(Server::new(settings).unwrap().run_until(stopping, |_| ()));
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aqueduct::client::{AdminClient, AdminOptions};
-use aqueduct::node::{ByteSize, Config, NodeError, Server};
+use aqueduct::node::{ByteSize, NodeError, Server, Settings};
 use aqueduct::transport::TcpNet;
 use aqueduct::unstable::env::{TokioRuntime, WatchSender, watch};
 use parking_lot::Mutex;
@@ -84,7 +84,7 @@ struct Node {
 impl Node {
     fn start(dir: &Path, listen: &str) -> Node {
         let any = || "127.0.0.1:0".to_string();
-        let config = Config {
+        let config = Settings {
             data_dir: dir.to_path_buf(),
             listen: listen.into(),
             peer: any(),
@@ -93,11 +93,11 @@ impl Node {
             bootstrap: true,
             free_space_floor: ByteSize(1),
             shutdown_grace_ms: 100,
-            ..Config::default()
+            ..Settings::default()
         };
         let (stop, stopping) = watch(false);
         let ended = tokio::spawn(async move {
-            let ended = Server::new(config.into())?.run_until(stopping, |_| ()).await;
+            let ended = Server::new(config)?.run_until(stopping, |_| ()).await;
             ended.inspect_err(|error| eprintln!("the node ended: {error}"))
         });
         Node { stop, ended }

@@ -28,7 +28,7 @@ pub async fn run(common: &Common, flags: &Health) -> Result<Exit, Failure> {
     let overrides: Vec<_> = flags.http.iter().map(|http| ("http", http.clone())).collect();
     let loaded = load_settings(flags.config.as_deref(), environment()?, &overrides);
     let settings = loaded.map_err(|error| Failure::usage(error.to_string()))?.settings;
-    let address = local(&settings.config.http);
+    let address = local(&settings.http);
     // Not an error, because a node's container often has AQUEDUCT_SERVERS for other commands.
     if !common.servers.is_empty() {
         eprintln!(

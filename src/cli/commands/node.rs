@@ -32,7 +32,7 @@ pub async fn run(common: &Common, flags: &Node) -> Result<Exit, Failure> {
     for warning in &loaded.warnings {
         eprintln!("warning: {warning}");
     }
-    node::telemetry::start(&loaded.settings.config.log).map_err(Failure::usage)?;
+    node::telemetry::start(&loaded.settings.log).map_err(Failure::usage)?;
     raise_open_file_limit();
     // sled creates its files with the default mode.
     umask(Mode::RWXG | Mode::RWXO);

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::accept::{self, ListenerConfig, Requires};
-use super::config::{Config, is_loopback};
+use super::config::{Settings, is_loopback};
 use super::context::NodeContext;
 use super::credentials::Current;
 use super::local;
@@ -88,7 +88,7 @@ pub fn run(
     context: &NodeContext,
     services: Arc<Services<Network>>,
 ) -> impl Future<Output = ()> + use<> {
-    let config = &context.settings.config;
+    let config = &context.settings;
     let network = |name| {
         let port =
             ListenerConfig { requires: Requires::Nothing, ..context.client_listener(accept::HTTP) };
@@ -116,7 +116,7 @@ pub fn run(
 }
 
 /// The rule of the client port, for the HTTP port.
-fn without_token(config: &Config) -> WithoutToken {
+fn without_token(config: &Settings) -> WithoutToken {
     match (is_loopback(&config.http), config.insecure_bind) {
         (true, _) => WithoutToken::ThisMachine,
         (false, true) => WithoutToken::Anybody,
@@ -183,7 +183,7 @@ mod tests {
             ("0.0.0.0:7403", false, WithoutToken::Nobody),
             ("0.0.0.0:7403", true, WithoutToken::Anybody),
         ] {
-            let config = Config { http: http.into(), insecure_bind, ..Config::default() };
+            let config = Settings { http: http.into(), insecure_bind, ..Settings::default() };
             assert_eq!(without_token(&config), serves, "{http}");
         }
     }

@@ -89,11 +89,7 @@ impl NodeContext {
         ports.descriptors = shared_descriptors(connections_max);
         ports.adapters = sockets::adapters(&settings)?;
         Ok(NodeContext {
-            settings: Settings {
-                config: settings.advertised(),
-                initial_cluster: settings.founders(),
-                ..settings
-            },
+            settings: Settings { initial_cluster: settings.founders(), ..settings.advertised() },
             addresses,
             listening,
             ports,
@@ -135,7 +131,7 @@ impl NodeContext {
 
     /// The peer addresses that the settings name.
     pub fn configured_peers(&self) -> Vec<String> {
-        [&self.settings.config.join[..], &self.settings.initial_cluster].concat()
+        [&self.settings.join[..], &self.settings.initial_cluster].concat()
     }
 
     /// The limit on authenticated HTTP connections. At least half of the shared file descriptors stay
@@ -151,7 +147,7 @@ impl NodeContext {
             services: &[Service::Data, Service::Admin],
             requires: Requires::ClientToken,
             ports: self.ports.clone(),
-            version_max: self.settings.config.protocol_version_max,
+            version_max: self.settings.protocol_version_max,
             connections_max: self.connections_max,
         }
     }
@@ -163,7 +159,7 @@ impl NodeContext {
             services: &[Service::Peer, Service::Admin, Service::RelayData, Service::RelayAdmin],
             requires: Requires::ClusterToken,
             ports: self.ports.clone(),
-            version_max: self.settings.config.protocol_version_max,
+            version_max: self.settings.protocol_version_max,
             // Relayed clients may take `connections_max` (see `Services::sessions_max`); the extra
             // quarter stays free for members.
             connections_max: self.connections_max + self.connections_max / 4,
@@ -258,7 +254,7 @@ impl NodeContext {
         identity: Option<Identity>,
     ) {
         let (addr, protocol) =
-            (Listener::local_addr(&sockets.client), self.settings.config.protocol_version_max);
+            (Listener::local_addr(&sockets.client), self.settings.protocol_version_max);
         let handler: Handler = Arc::new(unavailable_router(reason, identity, addr, protocol));
         let loops = self.loops(sockets, &handler, false, &self.stopping, &self.stopping);
         tokio::join!(loops.client, loops.peer, loops.admin, loops.adapters);

@@ -57,8 +57,7 @@ pub struct Current {
 
 impl Current {
     fn read(settings: &Settings) -> Result<Current, NodeError> {
-        let config = &settings.config;
-        let (cluster, client) = (&config.cluster_token_file, &config.client_token_file);
+        let (cluster, client) = (&settings.cluster_token_file, &settings.client_token_file);
         Ok(Current {
             cluster_token: Secret::of(
                 cluster.as_deref(),
@@ -245,8 +244,8 @@ impl Reloader {
             inner.files_failed.store(outcome.is_err(), Ordering::Relaxed);
         }
         outcome?;
-        if next.config.log != running.config.log {
-            telemetry::set_filter(&next.config.log);
+        if next.log != running.log {
+            telemetry::set_filter(&next.log);
         }
         let (changed, needs_restart) = (running.differences(&next), next.differences(wanted));
         (*inner.settings.lock(), *renewal) = (next, following);
@@ -290,7 +289,6 @@ fn unusable(error: TlsError) -> NodeError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::Config;
 
     #[test]
     fn a_reload_neither_opens_a_node_nor_locks_it() {
@@ -302,16 +300,15 @@ mod tests {
         issue("127.0.0.1");
         std::fs::write(dir.path().join("token"), "secret").unwrap();
         let mut running = Settings::default();
-        running.config.data_dir = dir.path().into();
-        (running.config.client_token_file, running.config.cluster_token_file) =
-            (path("token"), path("token"));
+        running.data_dir = dir.path().into();
+        (running.client_token_file, running.cluster_token_file) = (path("token"), path("token"));
         (running.tls_cert_file, running.tls_key_file) = (path("node.pem"), path("node.key"));
         let credentials = Credentials::new(running.clone()).unwrap();
         let in_force = credentials.tls().certificates();
         type Change<'a> = &'a dyn Fn(&mut Settings);
         let cases: [(&str, Change); 4] = [
-            ("client_token_file: removing a token", &|s| s.config.client_token_file = None),
-            ("cluster_token_file: removing a token", &|s| s.config.cluster_token_file = None),
+            ("client_token_file: removing a token", &|s| s.client_token_file = None),
+            ("cluster_token_file: removing a token", &|s| s.cluster_token_file = None),
             ("turns TLS off", &|s| (s.tls_cert_file, s.tls_key_file) = (None, None)),
             ("no longer names 127.0.0.1", &|_| drop(issue("elsewhere.example"))),
         ];
@@ -335,7 +332,7 @@ mod tests {
         let write = |text| std::fs::write(dir.path().join("token"), text).unwrap();
         write("old");
         let (data_dir, client_token_file) = (dir.path().into(), Some(dir.path().join("token")));
-        let running = Settings::from(Config { data_dir, client_token_file, ..Config::default() });
+        let running = Settings { data_dir, client_token_file, ..Settings::default() };
         let credentials = Credentials::new(running.clone()).unwrap();
         let after = |text| {
             write(text);
@@ -362,13 +359,13 @@ mod tests {
             Some(dir.path().join(name))
         };
         // Only checked: nothing listens here.
-        let running = Settings::from(Config {
+        let running = Settings {
             data_dir: dir.path().join("data"),
             listen: "0.0.0.0:0".into(),
             advertise_listen: Some("localhost:0".into()),
             client_token_file: file("token", "old"),
-            ..Config::default()
-        });
+            ..Settings::default()
+        };
         let credentials = Credentials::new(running.clone()).unwrap();
         let admitted =
             || ["old", "new", ""].map(|t| credentials.current().peek().client_token.admits(t));
@@ -381,12 +378,12 @@ mod tests {
         type Change<'a> = &'a dyn Fn(&mut Settings);
         let cases: [(&str, Change); 5] = [
             ("reachable from other machines", &|s| {
-                (s.config.client_token_file, s.config.insecure_bind) = (None, true);
-                s.config.listen = "127.0.0.1:0".into();
+                (s.client_token_file, s.insecure_bind) = (None, true);
+                s.listen = "127.0.0.1:0".into();
             }),
-            ("is empty", &|s| s.config.cluster_token_file = file("empty", "")),
+            ("is empty", &|s| s.cluster_token_file = file("empty", "")),
             ("needs a first", &|s| s.cluster_token_also_file = file("also", "x")),
-            ("not a log filter", &|s| s.config.log = "=,=".into()),
+            ("not a log filter", &|s| s.log = "=,=".into()),
             ("tls_", &|s| s.tls_cert_file = file("node.pem", "nonsense")),
         ];
         for (wanted, change) in cases {
@@ -394,7 +391,7 @@ mod tests {
             assert!(error.contains(wanted), "{wanted}: {error}");
             assert_eq!((admitted(), credentials.reload_failed()), ([true, false, false], true));
         }
-        let reloaded = changed(&|s| s.config.shutdown_grace_ms = 1).unwrap();
+        let reloaded = changed(&|s| s.shutdown_grace_ms = 1).unwrap();
         assert_eq!(reloaded.needs_restart, ["shutdown_grace_ms"]);
         assert_eq!((admitted(), credentials.reload_failed()), ([false, true, false], false));
         changed(&|s| s.client_token_also_file = file("also", "old")).unwrap();

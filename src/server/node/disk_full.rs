@@ -43,7 +43,7 @@ pub async fn serve(
         http_addr: Listener::local_addr(&http),
         pid: std::process::id(),
     });
-    let identity = storage::peek(&context.settings.config.data_dir).ok().flatten();
+    let identity = storage::peek(&context.settings.data_dir).ok().flatten();
     let reason = Rejection::new(Code::StorageFailed, &state)
         .hint("use another node; this one resumes when its disk has free space");
     let serving = context.serve_unavailable(sockets, reason, identity);
@@ -65,8 +65,7 @@ pub async fn serve(
 
 /// Frees the ballast, then waits until the disk has enough space to open the data directory.
 async fn wait_for_space(context: &NodeContext) {
-    let (dir, bytes) =
-        (context.settings.config.data_dir.clone(), context.settings.config.ballast.0);
+    let (dir, bytes) = (context.settings.data_dir.clone(), context.settings.ballast.0);
     let freed = context.env.blocking(move || Ballast::of(&dir, bytes)?.give_up()).await;
     match freed {
         Some(Ok(true)) => info!(bytes, "the ballast file was deleted to free disk space"),
@@ -75,7 +74,7 @@ async fn wait_for_space(context: &NodeContext) {
     }
     loop {
         context.env.sleep(CHECK_EVERY).await;
-        let dir = context.settings.config.data_dir.clone();
+        let dir = context.settings.data_dir.clone();
         let has_space = move || {
             let ballast = Ballast::of(&dir, bytes);
             ballast.is_ok_and(|ballast| ballast.is_room_for(limits::ROOM_TO_OPEN_BYTES))

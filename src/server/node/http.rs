@@ -321,7 +321,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::node::Config;
+    use crate::node::Settings;
     use crate::node::credentials::Credentials;
 
     struct Fake(Result<(), String>);
@@ -345,8 +345,8 @@ mod tests {
     }
 
     fn ports(dir: &tempfile::TempDir) -> Ports {
-        let config = Config { data_dir: dir.path().into(), ..Config::default() };
-        Ports::new(Credentials::new(config.into()).unwrap(), 8)
+        let config = Settings { data_dir: dir.path().into(), ..Settings::default() };
+        Ports::new(Credentials::new(config).unwrap(), 8)
     }
 
     #[tokio::test]

@@ -208,7 +208,7 @@ pub fn peer_client_of(
         ..AdminOptions::new(servers)
     };
     AdminClient::over(credentials.tls().peer_network(), options)
-        .at_most(context.settings.config.protocol_version_max)
+        .at_most(context.settings.protocol_version_max)
         // Members tell clients their client addresses, which are of no use for peer requests.
         .knowing(Default::default())
 }

@@ -46,23 +46,23 @@ pub enum Serves {
 }
 
 macro_rules! listeners {
-    ($($key:literal = $($field:ident).+, $protocol:ident $port:literal, $serves:expr;)*) => {
+    ($($key:literal = $field:ident, $protocol:ident $port:literal, $serves:expr;)*) => {
         pub const LISTENERS: &[Listener] = &[$(Listener {
             key: $key,
             protocol: Protocol::$protocol,
             default_port: $port,
             serves: $serves,
-            address: |settings| (&settings.$($field).+).into(),
-            address_mut: |settings| (&mut settings.$($field).+).into(),
+            address: |settings| (&settings.$field).into(),
+            address_mut: |settings| (&mut settings.$field).into(),
         }),*];
     };
 }
 
 listeners! {
-    "listen" = config.listen, Tcp 7400, Serves::Clients;
-    "peer" = config.peer, Tcp 7401, Serves::Peers;
-    "admin" = config.admin, Tcp 7402, Serves::Administrators;
-    "http" = config.http, Tcp 7403, Serves::Http;
+    "listen" = listen, Tcp 7400, Serves::Clients;
+    "peer" = peer, Tcp 7401, Serves::Peers;
+    "admin" = admin, Tcp 7402, Serves::Administrators;
+    "http" = http, Tcp 7403, Serves::Http;
     "quic" = quic, Udp 7400, Serves::Quic;
     "rpc" = rpc, Tcp 7404, Serves::Rpc;
     "udp" = udp, Udp 7405, Serves::Adapter {
@@ -92,11 +92,10 @@ impl Listener {
 
     /// The setting whose token its callers present, and whether that is set.
     pub fn token(&self, settings: &Settings) -> Option<(&'static str, bool)> {
-        let config = &settings.config;
         match self.serves {
-            Serves::Peers => Some(("cluster_token_file", config.cluster_token_file.is_some())),
+            Serves::Peers => Some(("cluster_token_file", settings.cluster_token_file.is_some())),
             Serves::Adapter { .. } => None,
-            _ => Some(("client_token_file", config.client_token_file.is_some())),
+            _ => Some(("client_token_file", settings.client_token_file.is_some())),
         }
     }
 

@@ -6,7 +6,7 @@
 use std::io::Read;
 use std::path::Path;
 
-use super::config::Config;
+use super::config::Settings;
 use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
 use super::ready::Announcement;
@@ -87,7 +87,7 @@ impl Mark {
         context: &NodeContext,
         evidence: &str,
     ) -> Result<RunOutcome, NodeError> {
-        let dir = context.settings.config.data_dir.clone();
+        let dir = context.settings.data_dir.clone();
         let reason = self.reason(&dir, evidence);
         let text = format!("{evidence}\n");
         let write = move || RealDisk::open(dir)?.replace(self.file(), text.as_bytes());
@@ -103,7 +103,7 @@ impl Mark {
 
 /// The mark in the node's directory, with its reason. A mark is removed once the data is gone, unless the
 /// node would found a second cluster again.
-pub fn stored(config: &Config) -> Result<Option<(Mark, String)>, StorageError> {
+pub fn stored(config: &Settings) -> Result<Option<(Mark, String)>, StorageError> {
     for mark in [Mark::Copy, Mark::SecondCluster, Mark::OtherCluster, Mark::Removed] {
         let path = config.data_dir.join(mark.file());
         if !path.is_file() {
@@ -135,10 +135,10 @@ pub async fn serve(
     announce: &impl Fn(Announcement),
 ) -> Result<RunOutcome, NodeError> {
     if mark == Mark::Removed {
-        if context.settings.exit_if_removed.0 {
+        if context.settings.exit_if_removed {
             return exit_as_removed(context, announce).await;
         }
-    } else if context.settings.config.exit_if_quarantined {
+    } else if context.settings.exit_if_quarantined {
         return Err(NodeError::Failed(reason));
     }
     error!("quarantined: {reason}");
@@ -159,7 +159,7 @@ async fn exit_as_removed(
     context: &NodeContext,
     announce: &impl Fn(Announcement),
 ) -> Result<RunOutcome, NodeError> {
-    let dir = context.settings.config.data_dir.clone();
+    let dir = context.settings.data_dir.clone();
     let peeked = context.env.blocking(move || storage::peek(&dir)).await;
     // Without its data, it is a new node.
     let Some(identity) = peeked.unwrap_or(Err(StorageError::Closed))? else {

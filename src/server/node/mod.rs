@@ -47,7 +47,7 @@ mod system;
 pub mod telemetry;
 mod token;
 
-pub use config::{ByteSize, Config, ConfigError, Finding, Level, Polling, Rejoin, Settings};
+pub use config::{ByteSize, ConfigError, Finding, Level, Polling, Rejoin, Settings};
 pub use credentials::{Reloaded, Reloader};
 pub use error::NodeError;
 pub use handshakes::{HANDSHAKE_TIME_MAX, HANDSHAKES_MAX};

@@ -50,7 +50,7 @@ pub async fn serve(
     let outage =
         announce_outage(context, identity, Kind::NodeQuarantined, json!({ "reason": reason }));
     let mut outage = Box::pin(outage).fuse();
-    if context.settings.config.exit_if_quarantined {
+    if context.settings.exit_if_quarantined {
         let _ = tokio::time::timeout(ANNOUNCE_MAX, outage).await;
         return Err(NodeError::Quarantined(reason.to_string()));
     }
@@ -63,7 +63,7 @@ pub async fn serve(
     });
     let refusal = Rejection::new(Code::Quarantined, format!("quarantined: {reason}"))
         .hint("use another node; see 'Quarantine' in docs/operate/damage.md");
-    let peer_addr = listeners.member(&context.settings.config, NodeId(0)).peer_addr;
+    let peer_addr = listeners.member(&context.settings, NodeId(0)).peer_addr;
     let serving = context.serve_unavailable(listeners, refusal, identity);
     let ended = async {
         if let Some(identity) = identity {
@@ -91,7 +91,7 @@ pub async fn serve(
 /// Has the cluster remove this node. Never completes unless `rejoin` is `auto`, the node's identity
 /// is readable and some member's address is known.
 async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<String> {
-    let config = &context.settings.config;
+    let config = &context.settings;
     let mut keeps_data = diverged::is_marked(&config.data_dir);
     if planted(Bug::DivergedRejoins) {
         keeps_data = false;
@@ -117,7 +117,7 @@ async fn auto_remove(context: &NodeContext, identity: Option<Identity>) -> Vec<S
 
 /// Records that this node has diverged, so that every later run is quarantined.
 pub async fn mark_diverged(context: &NodeContext, evidence: String) -> Result<(), NodeError> {
-    let dir = context.settings.config.data_dir.clone();
+    let dir = context.settings.data_dir.clone();
     let reason = diverged::reason(&evidence);
     let marked = context.env.blocking(move || diverged::mark(&dir, &evidence)).await;
     let marked = marked.unwrap_or(Err(StorageError::Closed));
@@ -131,7 +131,7 @@ pub async fn clear_data_dir(
     members: Vec<String>,
     announce: &impl Fn(Announcement),
 ) -> Result<(), NodeError> {
-    let dir = context.settings.config.data_dir.clone();
+    let dir = context.settings.data_dir.clone();
     let cleared = context.env.blocking(move || {
         known_peers::write(&dir, &members)?;
         storage::clear(&dir)

@@ -75,8 +75,7 @@ impl Server {
             Ok(settings) => drop(reloader.reload(&settings)),
             Err(error) => reloader.failed(&error),
         };
-        let stopping =
-            signals.stopping(Duration::from_millis(self.settings.config.shutdown_grace_ms));
+        let stopping = signals.stopping(Duration::from_millis(self.settings.shutdown_grace_ms));
         let addresses = self.addresses();
         let notifier = Notifier::default();
         let joining = notifier.ready_while_joining(self.listening.1.clone());

@@ -82,7 +82,7 @@ async fn end_membership(
 ) -> Result<RunOutcome, NodeError> {
     if !matches!(reason, StopReason::Unlisted) {
         let stored = Mark::Removed.store(context, &format!("node {node_id}")).await;
-        if !context.settings.exit_if_removed.0 {
+        if !context.settings.exit_if_removed {
             return stored;
         }
         if let Err(error) = stored {
@@ -143,7 +143,7 @@ impl RunningNode {
         mut seed_peers: Vec<String>,
         health: Health<Network>,
     ) -> Result<RunningNode, NodeError> {
-        let (config, env) = (&context.settings.config, &context.env);
+        let (config, env) = (&context.settings, &context.env);
         let Ports { credentials, access, .. } = &context.ports;
         let is_first_start = storage.identity.incarnation == 1;
         storage.identity = context.presented(storage.identity);
@@ -348,10 +348,7 @@ impl RunningNode {
 
     /// Reports this node's load, and watches all hosts while it leads. Never completes.
     pub fn run_hosts(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
-        super::hosts::run(
-            self.services.admin_context.clone(),
-            context.settings.config.data_dir.clone(),
-        )
+        super::hosts::run(self.services.admin_context.clone(), context.settings.data_dir.clone())
     }
 
     /// Measures this node's memory. Never completes.
@@ -485,7 +482,7 @@ impl RunningNode {
         let mut stopping = context.stopping.clone();
         let mut left = self.health.left();
         // A node that stays up waits until its cluster confirms the removal.
-        let exits = context.settings.exit_if_removed.0;
+        let exits = context.settings.exit_if_removed;
         loop {
             tokio::select! { biased;
                 _ = stopping.wait_for(|stop| *stop) => return StopReason::Requested,
@@ -603,7 +600,7 @@ impl RunningNode {
         // So do the other adapters, which have time limits of their own.
         let _ = (&mut tasks.adapters).await;
         self.services.node.end_sessions();
-        let grace = Duration::from_millis(context.settings.config.shutdown_grace_ms);
+        let grace = Duration::from_millis(context.settings.shutdown_grace_ms);
         if tokio::time::timeout(grace, &mut tasks.client).await.is_err() {
             warn!(
                 "closing the remaining client connections: the shutdown grace of {grace:?} is over"

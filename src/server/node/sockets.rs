@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
-use super::config::{Config, Settings};
+use super::config::Settings;
 use super::error::{NodeError, bad_setting};
 use super::listeners::{self, Listener, Protocol, Serves};
 use crate::adapters::interface::{Adapter, Socket};
@@ -92,7 +92,7 @@ impl Sockets {
     }
 
     /// This node's membership record: its advertised addresses where set, otherwise the bound ones.
-    pub fn member(&self, config: &Config, id: NodeId) -> Member {
+    pub fn member(&self, config: &Settings, id: NodeId) -> Member {
         Member {
             id,
             client_addr: advertised(&config.advertise_listen, &self.client),
@@ -153,29 +153,28 @@ mod tests {
 
     #[tokio::test]
     async fn actual_ports_are_advertised() {
-        let config = Config {
+        let mut settings = Settings {
             listen: "127.0.0.1:0".into(),
             peer: "127.0.0.1:0".into(),
             admin: "127.0.0.1:0".into(),
             http: "127.0.0.1:0".into(),
             advertise_listen: Some("events.example:443".into()),
             advertise_admin: Some("admin.example:0".into()),
-            ..Config::default()
+            ..Settings::default()
         };
-        let (mut settings, none) = (Settings::from(config), Adapters::new());
+        let none = Adapters::new();
         let (listeners, _http) = Sockets::bind(&settings, &none).await.unwrap();
-        let member = listeners.member(&settings.config, NodeId(4));
+        let member = listeners.member(&settings, NodeId(4));
         let port = |listener: &TcpListener| listener.local_addr().unwrap().port();
         assert_eq!(member.client_addr, "events.example:443");
         assert_eq!(member.peer_addr, format!("127.0.0.1:{}", port(&listeners.peer)));
         assert_eq!(member.admin_addr, format!("admin.example:{}", port(&listeners.admin)));
 
         listeners.pin(&mut settings);
-        let config = settings.config;
-        assert_eq!((&config.peer, config.listen.ends_with(":0")), (&member.peer_addr, false));
+        assert_eq!((&settings.peer, settings.listen.ends_with(":0")), (&member.peer_addr, false));
 
-        let taken = Config { listen: member.peer_addr, ..config };
-        let error = Sockets::bind(&taken.into(), &none).await.err().unwrap().to_string();
+        let taken = Settings { listen: member.peer_addr, ..settings };
+        let error = Sockets::bind(&taken, &none).await.err().unwrap().to_string();
         assert!(error.contains("in use") && error.contains("'listen'"), "{error}");
     }
 }

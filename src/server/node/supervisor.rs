@@ -33,10 +33,8 @@ pub async fn supervise(
     context: NodeContext,
     announce: impl Fn(Announcement),
 ) -> Result<(), NodeError> {
-    let supervisor = Supervisor {
-        busy_poll: busy_poll(context.settings.config.busy_poll).map(Arc::new),
-        context,
-    };
+    let supervisor =
+        Supervisor { busy_poll: busy_poll(context.settings.busy_poll).map(Arc::new), context };
     let mut polling = JoinSet::new();
     if let Some(poll) = supervisor.busy_poll.clone() {
         polling.spawn(async move { tokio::join!(poll.poll_sockets(), poll.watch_host()) });
@@ -147,7 +145,7 @@ impl Supervisor {
 
     /// Opens the data directory, unless a mark in it keeps the node out of its cluster.
     async fn inspect_directory(&self) -> Result<Directory, NodeError> {
-        let config = self.context.settings.config.clone();
+        let config = self.context.settings.clone();
         let marks = self.context.env.blocking(move || {
             storage::finish_clearing(&config.data_dir)?;
             mark::stored(&config)
@@ -160,7 +158,7 @@ impl Supervisor {
 
     /// Opens the data directory if it already belongs to a node; `None` if it does not.
     async fn reopen(&self) -> Result<Option<Opened>, NodeError> {
-        let dir = self.context.settings.config.data_dir.clone();
+        let dir = self.context.settings.data_dir.clone();
         let peeked = self.context.env.blocking(move || storage::peek(&dir)).await;
         match peeked.unwrap_or(Err(StorageError::Closed)) {
             Ok(None) => Ok(None),
@@ -177,10 +175,10 @@ impl Supervisor {
 
     async fn open(&self, owner: Option<Owner>) -> Result<Opened, NodeError> {
         let options = storage::Options {
-            tail_bytes: self.context.settings.config.log_tail_bytes.0 as usize,
+            tail_bytes: self.context.settings.log_tail_bytes.0 as usize,
             ..storage::Options::default()
         };
-        let dir = self.context.settings.config.data_dir.clone();
+        let dir = self.context.settings.data_dir.clone();
         let opened = self.context.env.blocking(move || storage::open(&dir, owner, options)).await;
         let opened = opened.unwrap_or(Err(StorageError::Closed))?;
         if let (Opened::Healthy(storage), Some(poll)) = (&opened, &self.busy_poll) {

@@ -32,9 +32,9 @@ struct Running {
     announced: Arc<Mutex<Vec<Announcement>>>,
 }
 
-fn config(dir: &Path) -> Config {
+fn config(dir: &Path) -> Settings {
     let any = || "127.0.0.1:0".to_string();
-    Config {
+    Settings {
         data_dir: dir.to_path_buf(),
         listen: any(),
         peer: any(),
@@ -42,19 +42,15 @@ fn config(dir: &Path) -> Config {
         http: any(),
         free_space_floor: ByteSize(1),
         shutdown_grace_ms: 500,
-        ..Config::default()
+        ..Settings::default()
     }
 }
 
-fn bootstrapping(dir: &Path) -> Config {
-    Config { bootstrap: true, ..config(dir) }
+fn bootstrapping(dir: &Path) -> Settings {
+    Settings { bootstrap: true, ..config(dir) }
 }
 
-fn start(config: Config) -> Running {
-    start_with(config.into())
-}
-
-fn start_with(settings: Settings) -> Running {
+fn start(settings: Settings) -> Running {
     let (stop, stopping) = watch(false);
     let announced = Arc::new(Mutex::new(Vec::new()));
     let said = announced.clone();
@@ -148,7 +144,7 @@ async fn three_nodes_join_move_hand_over_and_leave() {
     assert_eq!(one.node, NodeId(1));
     assert_eq!(publish(&one.client, "a").await, 1);
 
-    let join = |dir: &Path, through: &str| Config { join: vec![through.into()], ..config(dir) };
+    let join = |dir: &Path, through: &str| Settings { join: vec![through.into()], ..config(dir) };
     let mut second = start(join(&dirs[1], &one.peer));
     let two = second.ready().await;
     // Through a member that does not lead.
@@ -233,7 +229,7 @@ async fn a_directory_has_one_node_and_one_cluster() {
     node.stop().await.unwrap();
 
     // `bootstrap` and `join` apply to empty directories only, so both are ignored here.
-    let settings = Config { join: vec!["127.0.0.1:1".into()], ..config(&home) };
+    let settings = Settings { join: vec!["127.0.0.1:1".into()], ..config(&home) };
     for settings in [bootstrapping(&home), settings] {
         let mut node = start(settings);
         let after = node.ready().await;
@@ -251,7 +247,7 @@ async fn tokens_are_asked_for() {
         Some(path)
     };
     let (cluster, client, other) = (secret("cluster"), secret("client"), secret("other"));
-    let mut node = start(Config {
+    let mut node = start(Settings {
         cluster_token_file: cluster,
         client_token_file: client,
         ..bootstrapping(&dir.path().join("1"))
@@ -277,7 +273,7 @@ async fn tokens_are_asked_for() {
     );
 
     for wrong in [None, other] {
-        let joiner = Config {
+        let joiner = Settings {
             join: vec![ready.peer.clone()],
             cluster_token_file: wrong,
             ..config(&dir.path().join("2"))
@@ -303,7 +299,7 @@ async fn a_damaged_node_stays_up_to_say_so() {
         std::fs::write(&path, bytes).unwrap();
     }
 
-    let strict = Config { exit_if_quarantined: true, ..config(&home) };
+    let strict = Settings { exit_if_quarantined: true, ..config(&home) };
     let error = start(strict).announcement().await.unwrap_err();
     assert!(matches!(error, NodeError::Quarantined(_)), "{error}");
 
@@ -356,7 +352,7 @@ fn corrupt(log: &Path, text: &str) -> bool {
 async fn a_node_that_finds_its_log_damaged_when_it_reads_an_event_is_quarantined() {
     let dir = tempfile::tempdir().unwrap();
     let home = dir.path().join("home");
-    let mut node = start(Config { log_tail_bytes: ByteSize(1 << 20), ..bootstrapping(&home) });
+    let mut node = start(Settings { log_tail_bytes: ByteSize(1 << 20), ..bootstrapping(&home) });
     let ready = node.ready().await;
     let client = Client::connect(Options::new([ready.client])).await.unwrap();
     let durable = || SubscribeOptions { name: "idle".parse().ok(), ..SubscribeOptions::default() };
@@ -395,10 +391,10 @@ async fn a_damaged_node_is_let_go_and_joins_as_another() {
     let mut first = start(bootstrapping(&dir.path().join("1")));
     let ready = first.ready().await;
     let mut second =
-        start(Config { join: vec![ready.peer.clone()], ..config(&dir.path().join("2")) });
+        start(Settings { join: vec![ready.peer.clone()], ..config(&dir.path().join("2")) });
     second.ready().await;
     let home = dir.path().join("3");
-    let mut third = start(Config { join: vec![ready.peer.clone()], ..config(&home) });
+    let mut third = start(Settings { join: vec![ready.peer.clone()], ..config(&home) });
     assert_eq!(third.ready().await.node, NodeId(3));
     publish(&ready.client, "kept").await;
     // It will find the others through its `members` file.
@@ -417,7 +413,7 @@ async fn a_damaged_node_is_let_go_and_joins_as_another() {
     }
 
     // It must rejoin even with `bootstrap` set.
-    let third = start(Config { rejoin: Rejoin::Auto, ..bootstrapping(&home) });
+    let third = start(Settings { rejoin: Rejoin::Auto, ..bootstrapping(&home) });
     let deadline = tokio::time::Instant::now() + PATIENCE;
     let told = loop {
         let told = third.announced.lock().clone();
@@ -454,14 +450,14 @@ async fn a_damaged_node_keeps_its_data_while_nobody_can_let_it_go() {
     let mut first = start(bootstrapping(&dir.path().join("1")));
     let ready = first.ready().await;
     let home = dir.path().join("2");
-    let joining = Config { join: vec![ready.peer.clone()], ..config(&home) };
+    let joining = Settings { join: vec![ready.peer.clone()], ..config(&home) };
     let mut second = start(joining.clone());
     second.ready().await;
     second.stop().await.unwrap();
     for slot in ["vote.a", "vote.b"] {
         std::fs::write(home.join(slot), "nothing").unwrap();
     }
-    let mut second = start(Config { rejoin: Rejoin::Auto, ..joining });
+    let mut second = start(Settings { rejoin: Rejoin::Auto, ..joining });
     assert!(matches!(second.announcement().await.unwrap(), Announcement::Quarantined { .. }));
     // The same removal that the node asks for is refused, or is not committed.
     let mut options = AdminOptions::new([ready.client.clone()]);
@@ -482,7 +478,7 @@ async fn a_protocol_that_this_release_lacks_is_refused_before_the_directory_is_o
         (PROTOCOL_VERSION_MIN - 1, "restart all nodes on their old release"),
         (PROTOCOL_VERSION + 1, "remove the setting"),
     ] {
-        let mut node = start(Config { protocol_version_max, ..bootstrapping(&home) });
+        let mut node = start(Settings { protocol_version_max, ..bootstrapping(&home) });
         let error = node.announcement().await.unwrap_err().to_string();
         assert!(error.contains("protocol_version_max") && error.contains(advice), "{error}");
         assert!(!home.exists());
@@ -492,7 +488,7 @@ async fn a_protocol_that_this_release_lacks_is_refused_before_the_directory_is_o
 #[tokio::test]
 async fn settings_that_cannot_work_are_refused_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    let exposed = Config { listen: "0.0.0.0:0".into(), ..bootstrapping(&dir.path().join("1")) };
+    let exposed = Settings { listen: "0.0.0.0:0".into(), ..bootstrapping(&dir.path().join("1")) };
     let error = start(exposed).announcement().await.unwrap_err();
     assert!(error.to_string().contains("client_token_file"), "{error}");
 }

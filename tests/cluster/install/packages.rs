@@ -100,9 +100,8 @@ async fn check_tree(root: &Path, prefix: &str, own: &[&str], settings: &str) {
     let settings = aqueduct::node::config::load_settings(Some(&node), [], &[]).unwrap().settings;
     let own = format!("{}:7401", settings.advertise_host.unwrap());
     assert!(settings.initial_cluster.contains(&own), "{own}");
-    let config = settings.config;
-    assert_eq!(config.data_dir, Path::new("/var/lib/aqueduct/node"));
-    assert!(config.bootstrap && config.cluster_token_file.is_some());
+    assert_eq!(settings.data_dir, Path::new("/var/lib/aqueduct/node"));
+    assert!(settings.bootstrap && settings.cluster_token_file.is_some());
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::node::Config;
+use crate::node::Settings;
 use crate::node::credentials::Credentials;
 use crate::support::env::watch;
 use crate::transport::{FrameOut, FrameReader, Net, TcpNet, exchange};
@@ -48,13 +48,16 @@ async fn listen(connections_max: usize) -> (String, tokio::task::JoinHandle<()>)
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("token");
     std::fs::write(&file, "the secret of this cluster").unwrap();
-    let settings =
-        Config { data_dir: dir.path().into(), cluster_token_file: Some(file), ..Config::default() };
+    let settings = Settings {
+        data_dir: dir.path().into(),
+        cluster_token_file: Some(file),
+        ..Settings::default()
+    };
     let config = ListenerConfig {
         name: PEER,
         services: &[Service::Peer, Service::Admin],
         requires: Requires::ClusterToken,
-        ports: Ports::new(Credentials::new(settings.into()).unwrap(), connections_max),
+        ports: Ports::new(Credentials::new(settings).unwrap(), connections_max),
         version_max: PROTOCOL_VERSION,
         connections_max,
     };
@@ -188,13 +191,16 @@ fn the_client_token_is_root_whatever_its_form() {
     let file = dir.path().join("token");
     let [root, user] = ["a", "b"].map(|digit| format!("aqu_{}", digit.repeat(64)));
     std::fs::write(&file, &root).unwrap();
-    let settings =
-        Config { data_dir: dir.path().into(), client_token_file: Some(file), ..Config::default() };
+    let settings = Settings {
+        data_dir: dir.path().into(),
+        client_token_file: Some(file),
+        ..Settings::default()
+    };
     let config = ListenerConfig {
         name: CLIENT,
         services: &[Service::Data],
         requires: Requires::ClientToken,
-        ports: Ports::new(Credentials::new(settings.into()).unwrap(), 8),
+        ports: Ports::new(Credentials::new(settings).unwrap(), 8),
         version_max: PROTOCOL_VERSION,
         connections_max: 8,
     };

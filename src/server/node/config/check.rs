@@ -8,10 +8,10 @@ use std::path::Path;
 use rustix::fs::{Access, access};
 use serde::Serialize;
 
+use super::Settings;
 use super::check_adapters::check_adapters;
 use super::check_cluster::check_cluster;
 use super::check_tls::check_tls;
-use super::{Config, Settings};
 use crate::node::listeners::{self, Listener, Serves};
 use crate::support::env::memory;
 use crate::types::limits;
@@ -69,7 +69,7 @@ pub(in crate::node) fn check_for_start(settings: &Settings) -> Vec<Finding> {
 }
 
 fn check_all(settings: &Settings, undialable: Level) -> Vec<Finding> {
-    let (config, mut findings) = (&settings.config, Findings(Vec::new()));
+    let mut findings = Findings(Vec::new());
     check_listeners(settings, &mut findings);
     check_exposure(settings, &mut findings);
     check_cluster(settings, undialable, &mut findings);
@@ -78,11 +78,11 @@ fn check_all(settings: &Settings, undialable: Level) -> Vec<Finding> {
     check_tokens(settings, &mut findings);
     check_tls(settings, &mut findings);
     check_adapters(settings, &mut findings);
-    check_data_dir(&config.data_dir, &mut findings);
-    check_sizes(config, &mut findings);
+    check_data_dir(&settings.data_dir, &mut findings);
+    check_sizes(settings, &mut findings);
     settings.consensus.check(&mut findings);
-    check_version(config, &mut findings);
-    if let Err(reason) = crate::node::telemetry::check_filter(&config.log) {
+    check_version(settings, &mut findings);
+    if let Err(reason) = crate::node::telemetry::check_filter(&settings.log) {
         findings.error("log", reason);
     }
     let mut findings = findings.0;
@@ -151,7 +151,6 @@ pub(super) fn is_remote(address: &str) -> bool {
 
 /// A listener that other machines can reach needs a token, unless `insecure_bind` is set.
 fn check_exposure(settings: &Settings, findings: &mut Findings) {
-    let config = &settings.config;
     for (listener, address) in listeners::enabled(settings) {
         let Some((secret, is_set)) = listener.token(settings).filter(|_| is_remote(address)) else {
             continue;
@@ -161,7 +160,7 @@ fn check_exposure(settings: &Settings, findings: &mut Findings) {
             findings.warn(key, "health and metrics are readable by anyone who reaches the port");
         }
         let exposed = format!("{address} is reachable from other machines without a {secret}");
-        match (is_set, config.insecure_bind) {
+        match (is_set, settings.insecure_bind) {
             (true, _) => {}
             (_, true) => findings.warn(key, format!("{exposed}; allowed by insecure_bind")),
             _ if is_http => {
@@ -174,8 +173,8 @@ fn check_exposure(settings: &Settings, findings: &mut Findings) {
 
 fn check_tokens(settings: &Settings, findings: &mut Findings) {
     for (kind, file, also) in [
-        ("cluster", &settings.config.cluster_token_file, &settings.cluster_token_also_file),
-        ("client", &settings.config.client_token_file, &settings.client_token_also_file),
+        ("cluster", &settings.cluster_token_file, &settings.cluster_token_also_file),
+        ("client", &settings.client_token_file, &settings.client_token_also_file),
     ] {
         let (key, also_key) = (format!("{kind}_token_file"), format!("{kind}_token_also_file"));
         check_token(findings, &key, file.as_deref());
@@ -245,7 +244,7 @@ fn check_data_dir(dir: &Path, findings: &mut Findings) {
 
 /// Limits are rounded for reading. The configured value is shown exactly, since it may miss its
 /// limit by one byte.
-fn check_sizes(config: &Config, findings: &mut Findings) {
+fn check_sizes(config: &Settings, findings: &mut Findings) {
     let event = config.event_bytes_max.0;
     if event == 0 || event > limits::EVENT_BYTES_CEILING as u64 {
         let ceiling = bytesize::ByteSize(limits::EVENT_BYTES_CEILING as u64);
@@ -292,7 +291,7 @@ fn check_memory(settings: &Settings, findings: &mut Findings) {
     }
 }
 
-fn check_version(config: &Config, findings: &mut Findings) {
+fn check_version(config: &Settings, findings: &mut Findings) {
     let version = config.protocol_version_max;
     let message = if version < PROTOCOL_VERSION_MIN {
         format!(
@@ -314,12 +313,8 @@ fn check_version(config: &Config, findings: &mut Findings) {
 mod tests {
     use super::*;
 
-    fn check(config: &Config) -> Vec<Finding> {
-        check_settings(&config.clone().into())
-    }
-
-    fn config(dir: &Path, change: impl FnOnce(&mut Config)) -> Config {
-        let mut config = Config { data_dir: dir.join("data"), ..Config::default() };
+    fn config(dir: &Path, change: impl FnOnce(&mut Settings)) -> Settings {
+        let mut config = Settings { data_dir: dir.join("data"), ..Settings::default() };
         change(&mut config);
         config
     }
@@ -333,7 +328,7 @@ mod tests {
     #[test]
     fn the_defaults_raise_no_error() {
         let dir = tempfile::tempdir().unwrap();
-        let findings = check(&config(dir.path(), |_| ()));
+        let findings = check_settings(&config(dir.path(), |_| ()));
         assert!(findings.iter().all(|f| f.level < Level::Error), "{findings:?}");
     }
 
@@ -351,7 +346,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
         std::fs::write(&file, "short\n").unwrap();
-        type Case = (Level, &'static str, &'static str, Box<dyn FnOnce(&mut Config)>);
+        type Case = (Level, &'static str, &'static str, Box<dyn FnOnce(&mut Settings)>);
         let token = file.clone();
         let blocked = file.clone();
         let cases: Vec<Case> = vec![
@@ -460,7 +455,7 @@ mod tests {
             (Level::Error, "log", "not a log filter", Box::new(|c| c.log = "info,=,=".into())),
         ];
         for (level, key, wanted, change) in cases {
-            let findings = check(&config(dir.path(), change));
+            let findings = check_settings(&config(dir.path(), change));
             let said = said(&findings, level, key);
             assert!(said.iter().any(|m| m.contains(wanted)), "{key} {wanted}: {findings:?}");
         }
@@ -469,7 +464,7 @@ mod tests {
     #[test]
     fn port_zero_may_repeat() {
         let dir = tempfile::tempdir().unwrap();
-        let findings = check(&config(dir.path(), |c| {
+        let findings = check_settings(&config(dir.path(), |c| {
             for address in [&mut c.listen, &mut c.peer, &mut c.admin, &mut c.http] {
                 *address = "127.0.0.1:0".into();
             }

@@ -33,7 +33,7 @@ pub(super) fn check_adapters(settings: &Settings, findings: &mut Findings) {
 fn check_origins(settings: &Settings, findings: &mut Findings) {
     match AllowedOrigins::parse(&settings.cors_allow) {
         Err(why) => findings.error("cors_allow", why),
-        Ok(origins) if origins.allows_any() && settings.config.client_token_file.is_none() => {
+        Ok(origins) if origins.allows_any() && settings.client_token_file.is_none() => {
             let text = "without a client token, \"*\" would let every web page administer this \
                         cluster: name the origins, or set client_token_file";
             findings.error("cors_allow", text);

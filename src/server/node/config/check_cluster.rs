@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use super::check::{Findings, is_loopback, is_remote};
-use super::{Config, Level, Settings};
+use super::{Level, Settings};
 use crate::node::listeners::{self, Listener};
 use crate::types::parse;
 
@@ -94,11 +94,10 @@ fn check_host(settings: &Settings, findings: &mut Findings) {
 }
 
 fn check_advertised(settings: &Settings, undialable: Level, findings: &mut Findings) {
-    let config = &settings.config;
     for (key, address, own) in [
-        ("advertise_listen", &config.listen, &config.advertise_listen),
-        ("advertise_peer", &config.peer, &config.advertise_peer),
-        ("advertise_admin", &config.admin, &config.advertise_admin),
+        ("advertise_listen", &settings.listen, &settings.advertise_listen),
+        ("advertise_peer", &settings.peer, &settings.advertise_peer),
+        ("advertise_admin", &settings.admin, &settings.advertise_admin),
     ] {
         let is_wildcard =
             address.to_socket_addrs().is_ok_and(|mut all| all.any(|a| a.ip().is_unspecified()));
@@ -120,7 +119,7 @@ fn check_advertised(settings: &Settings, undialable: Level, findings: &mut Findi
     }
 }
 
-fn check_founders(founders: &[String], config: &Config, findings: &mut Findings) {
+fn check_founders(founders: &[String], config: &Settings, findings: &mut Findings) {
     let key = "initial_cluster";
     for address in founders {
         let why = fault(address).or(address.ends_with(":0").then_some("has port 0"));

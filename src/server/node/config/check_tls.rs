@@ -158,12 +158,12 @@ mod tests {
             (Level::Warn, "tls_cert_file", "expires at", &|s| with(s, "brief")),
             (Level::Warn, "tls_key_file", "chmod 600", &|s| with(s, "brief")),
             (Level::Warn, "tls_cert_file", "but not node-1", &|s| {
-                s.config.advertise_peer = Some("node-1:7401".into());
+                s.advertise_peer = Some("node-1:7401".into());
             }),
             (Level::Warn, "tls_ca_file", "this very certificate", &|s| s.tls_ca_file = None),
             (Level::Warn, "listen", "without encryption", &|s| {
-                (s.config.listen, s.tls_mode) = ("0.0.0.0:1".into(), Some(TlsMode::Optional));
-                s.config.client_token_file = path("token");
+                (s.listen, s.tls_mode) = ("0.0.0.0:1".into(), Some(TlsMode::Optional));
+                s.client_token_file = path("token");
             }),
             (Level::Error, "tls_key_file", "not the key", &|s| {
                 s.tls_key_file = path("brief/node.key")

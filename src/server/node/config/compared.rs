@@ -17,11 +17,11 @@ impl Settings {
             self.webhook_allow.iter().map(|entry| entry.trim().to_ascii_lowercase()).collect();
         let values = [
             ("audit_interval", format_duration(self.consensus.audit_interval).to_string()),
-            ("client_token_file", presence(&self.config.client_token_file)),
+            ("client_token_file", presence(&self.client_token_file)),
             ("cluster_name", self.cluster_name.clone().unwrap_or_default()),
             ("election_timeout", format_duration(self.consensus.election_timeout).to_string()),
-            ("event_bytes_max", self.config.event_bytes_max.to_string()),
-            ("metrics_proxies_max", self.metrics_proxies_max.0.to_string()),
+            ("event_bytes_max", self.event_bytes_max.to_string()),
+            ("metrics_proxies_max", self.metrics_proxies_max.to_string()),
             ("sqs_account", self.effective_sqs_account().into()),
             ("tls_bridge_ca_file", presence(&self.tls_bridge_ca_file)),
             ("webhook_allow", Vec::from_iter(allowed).join(", ")),

@@ -6,7 +6,7 @@ use strsim::levenshtein;
 use thiserror::Error;
 use toml::{Table, Value};
 
-use super::{Config, Settings};
+use super::Settings;
 use crate::node::listeners::LISTENERS;
 use crate::types::parse;
 
@@ -103,17 +103,17 @@ fn add_default_ports(settings: &mut Settings) {
             complete(address, Some(listener.default_port));
         }
     }
-    let (config, peer_default) = (&mut settings.config, Config::default().peer);
+    let peer_default = Settings::default().peer;
     for (advertised, bound) in [
-        (&mut config.advertise_listen, &config.listen),
-        (&mut config.advertise_peer, &config.peer),
-        (&mut config.advertise_admin, &config.admin),
+        (&mut settings.advertise_listen, &settings.listen),
+        (&mut settings.advertise_peer, &settings.peer),
+        (&mut settings.advertise_admin, &settings.admin),
     ] {
         advertised.iter_mut().for_each(|advertised| complete(advertised, port_of(bound)));
     }
-    config.join.iter_mut().for_each(|member| complete(member, port_of(&peer_default)));
+    settings.join.iter_mut().for_each(|member| complete(member, port_of(&peer_default)));
     // The list is the same on all nodes, so their peer ports are too, unless it names them.
-    let like = if config.peer.ends_with(":0") { &peer_default } else { &config.peer };
+    let like = if settings.peer.ends_with(":0") { &peer_default } else { &settings.peer };
     settings.initial_cluster.iter_mut().for_each(|member| complete(member, port_of(like)));
 }
 
@@ -241,10 +241,10 @@ mod tests {
     fn a_later_layer_wins() {
         let file = "listen = \"file:1\"\npeer = \"file:2\"\nadmin = \"file:3\"\n";
         let env = [("AQUEDUCT_PEER", "env:2"), ("AQUEDUCT_ADMIN", "env:3"), ("HOME", "/")];
-        let config = load_text(file, &env, &[("admin", "flag:3")]).unwrap().config;
+        let config = load_text(file, &env, &[("admin", "flag:3")]).unwrap();
         assert_eq!((config.listen.as_str(), config.peer.as_str()), ("file:1", "env:2"));
         assert_eq!(config.admin, "flag:3");
-        assert_eq!(config.http, Config::default().http);
+        assert_eq!(config.http, Settings::default().http);
     }
 
     #[test]
@@ -256,7 +256,7 @@ mod tests {
             ("shutdown_grace_ms", "9"),
             ("cluster_token_file", "/etc/token"),
         ];
-        let config = load_text("free_space_floor = 1024", &[], &flags).unwrap().config;
+        let config = load_text("free_space_floor = 1024", &[], &flags).unwrap();
         assert!(config.bootstrap);
         assert_eq!(config.join, ["a:1", "b:2"]);
         assert_eq!(config.snapshot_log_bytes, ByteSize::mib(64));
@@ -270,8 +270,8 @@ mod tests {
         let file = "\u{feff}listen = \"10.0.0.1\"\r\npeer = \"10.0.0.1:9000\"\r\n\
                     advertise_peer = \"node-1\"\r\njoin = \"a, b:1\"\r\n\
                     shutdown_grace_ms = \"2s\"\r\nballast = \"1.5 MB\"\r\nrejoin = \"Auto\"\r\n";
-        let config = load_text(file, &[("AQUEDUCT_INSECURE_BIND", "TRUE")], &[]).unwrap().config;
-        let expected = Config {
+        let config = load_text(file, &[("AQUEDUCT_INSECURE_BIND", "TRUE")], &[]).unwrap();
+        let expected = Settings {
             listen: "10.0.0.1:7400".into(),
             peer: "10.0.0.1:9000".into(),
             advertise_peer: Some("node-1:9000".into()),
@@ -280,7 +280,7 @@ mod tests {
             ballast: ByteSize(1_500_000),
             rejoin: super::super::Rejoin::Auto,
             insecure_bind: true,
-            ..Config::default()
+            ..Settings::default()
         };
         assert_eq!(config, expected);
     }
@@ -316,7 +316,7 @@ mod tests {
         let settings = load_settings(None, env(), &flags).unwrap().settings;
         assert_eq!(settings.tls_mode, Some(crate::support::tls::TlsMode::Optional));
         assert_eq!(settings.tls_cert_file, Some("node.pem".into()));
-        assert_eq!(settings.config.ballast, ByteSize::mib(1));
+        assert_eq!(settings.ballast, ByteSize::mib(1));
     }
 
     #[test]

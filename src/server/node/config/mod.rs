@@ -9,7 +9,6 @@
 //! settings work together and on this machine ([`Finding`]). A new key is a field of [`Settings`].
 
 mod absent;
-mod basic;
 mod check;
 mod check_adapters;
 mod check_cluster;
@@ -25,7 +24,6 @@ mod size;
 
 #[doc(hidden)]
 pub use absent::wait_for_addresses;
-pub use basic::{Config, Polling, Rejoin};
 pub use check::{Finding, Level, check_settings};
 pub(super) use check::{check_for_start, is_loopback};
 pub(super) use check_tls::tls_finding;
@@ -33,5 +31,5 @@ pub use consensus::ConsensusSettings;
 pub use load::{ConfigError, LoadedSettings, load_settings, variables};
 pub use occupied::occupied_of_settings;
 pub(super) use reload::check_reload;
-pub use settings::{SeriesLimit, Settings};
+pub use settings::{Polling, Rejoin, Settings};
 pub use size::ByteSize;

@@ -11,7 +11,6 @@ use crate::node::listeners::{self, Listener, Protocol};
 /// Reports listen addresses and a data directory that are in use. These are only warnings, because
 /// the user may be checking the settings of a running node.
 pub fn occupied_of_settings(settings: &Settings) -> Vec<Finding> {
-    let config = &settings.config;
     let warn = |key: &str, what: String| Finding {
         level: Level::Warn,
         key: key.into(),
@@ -35,8 +34,8 @@ pub fn occupied_of_settings(settings: &Settings) -> Vec<Finding> {
             found.push(Finding { level: Level::Warn, key: listener.key.into(), message });
         }
     }
-    if storage::is_in_use(&config.data_dir) {
-        found.push(warn("data_dir", config.data_dir.display().to_string()));
+    if storage::is_in_use(&settings.data_dir) {
+        found.push(warn("data_dir", settings.data_dir.display().to_string()));
     }
     found
 }
@@ -45,26 +44,21 @@ pub fn occupied_of_settings(settings: &Settings) -> Vec<Finding> {
 mod tests {
     use super::*;
     use crate::core::storage::Owner;
-    use crate::node::config::Config;
     use crate::types::{ClusterId, NodeId};
-
-    fn occupied(config: &Config) -> Vec<Finding> {
-        occupied_of_settings(&config.clone().into())
-    }
 
     #[test]
     fn what_is_taken_is_named() {
         let dir = tempfile::tempdir().unwrap();
         let any = || "127.0.0.1:0".to_string();
-        let mut config = Config {
+        let mut config = Settings {
             data_dir: dir.path().join("data"),
             listen: any(),
             peer: any(),
             admin: any(),
             http: any(),
-            ..Config::default()
+            ..Settings::default()
         };
-        assert_eq!(occupied(&config), []);
+        assert_eq!(occupied_of_settings(&config), []);
         assert!(!config.data_dir.exists(), "looking makes nothing");
 
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -72,12 +66,12 @@ mod tests {
         let owner = Owner { cluster: ClusterId(7), node: NodeId(1) };
         let storage = storage::open(&config.data_dir, Some(owner), Default::default()).unwrap();
         let keys = |found: Vec<Finding>| found.into_iter().map(|f| f.key).collect::<Vec<_>>();
-        assert_eq!(keys(occupied(&config)), ["peer", "data_dir"]);
+        assert_eq!(keys(occupied_of_settings(&config)), ["peer", "data_dir"]);
         drop((storage, listener));
-        assert_eq!(occupied(&config), []);
+        assert_eq!(occupied_of_settings(&config), []);
 
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let udp = Some(socket.local_addr().unwrap().to_string());
-        assert_eq!(keys(occupied_of_settings(&Settings { udp, ..config.into() })), ["udp"]);
+        assert_eq!(keys(occupied_of_settings(&Settings { udp, ..config })), ["udp"]);
     }
 }

@@ -15,8 +15,8 @@ pub fn check_reload(
         errors.push(Finding { level: Level::Error, key: key.into(), message });
     };
     for (key, before, after) in [
-        ("client_token_file", &running.config.client_token_file, &next.config.client_token_file),
-        ("cluster_token_file", &running.config.cluster_token_file, &next.config.cluster_token_file),
+        ("client_token_file", &running.client_token_file, &next.client_token_file),
+        ("cluster_token_file", &running.cluster_token_file, &next.cluster_token_file),
     ] {
         if before.is_some() && after.is_none() {
             refuse(key, "removing a token lets everybody in, and takes a restart".into());

@@ -1,4 +1,4 @@
-//! All settings of a node: [`Config`], which cannot grow, and those that were added later.
+//! All settings of a node, with their defaults.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use toml::Table;
 
-use super::basic::Config;
 use super::consensus::ConsensusSettings;
 use super::optional;
 use super::size::ByteSize;
 use crate::support::tls::{TlsFiles, TlsMode};
-use crate::types::parse;
+use crate::types::{limits, parse};
+use crate::wire::PROTOCOL_VERSION;
 
 /// The settings that a running node takes over at a reload.
 const RELOADED: &[&str] = &[
@@ -36,13 +36,72 @@ const RELOADED: &[&str] = &[
     "webhook_ca_file",
 ];
 
-/// All settings of one node. In a file, the keys of `config` and `consensus` stand beside the others.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+/// All settings of one node. In a file, the keys of `consensus` stand beside the others.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Settings {
-    #[serde(flatten)]
-    pub config: Config,
+    /// Directory for all persistent data. Each node needs its own.
+    pub data_dir: PathBuf,
+
+    /// Listen address for clients. In all four addresses, port 0 picks a free port.
+    pub listen: String,
+    /// Listen address for the other nodes of the cluster.
+    pub peer: String,
+    /// Listen address for administrators.
+    pub admin: String,
+    /// Listen address for the HTTP API, health checks and metrics.
+    pub http: String,
+    /// The address at which clients reach `listen`, if it differs.
+    #[serde(with = "optional")]
+    pub advertise_listen: Option<String>,
+    /// The address at which other nodes reach `peer`, if it differs.
+    #[serde(with = "optional")]
+    pub advertise_peer: Option<String>,
+    /// The address at which administrators and other nodes reach `admin`, if it differs.
+    #[serde(with = "optional")]
+    pub advertise_admin: Option<String>,
+
+    /// Create a cluster with this node as its first member, if the data directory is empty.
+    pub bootstrap: bool,
+    /// Peer addresses of members to join through, if the data directory is empty.
+    pub join: Vec<String>,
+
+    /// File with the secret that the nodes of the cluster share.
+    #[serde(with = "optional")]
+    pub cluster_token_file: Option<PathBuf>,
+    /// File with the secret that clients and administrators present.
+    #[serde(with = "optional")]
+    pub client_token_file: Option<PathBuf>,
+    /// Allow listening on addresses other than loopback without a token file.
+    pub insecure_bind: bool,
+
+    /// A snapshot is taken when the log has grown by this much since the last one.
+    pub snapshot_log_bytes: ByteSize,
+    /// Memory for the newest log entries; older ones are read from disk. A leader uses up to eight
+    /// times as much while a follower lags.
+    pub log_tail_bytes: ByteSize,
+    /// Free disk space below which publishes are refused.
+    pub free_space_floor: ByteSize,
+    /// Size of a reserve file that is deleted when the disk is full; 0 for none.
+    pub ballast: ByteSize,
+    /// Largest event, header and body.
+    pub event_bytes_max: ByteSize,
+
+    /// When to poll instead of sleeping between the entries of a busy log. The default is never.
+    pub busy_poll: Polling,
+    /// Milliseconds that a stopping node waits for its client connections to end.
+    pub shutdown_grace_ms: u64,
+    /// Exit if the data directory is damaged, instead of staying up to report it.
+    pub exit_if_quarantined: bool,
+    /// Whether a quarantined node replaces itself.
+    pub rejoin: Rejoin,
+    /// The newest protocol version to speak. Set it to an older build's version to keep a rollback
+    /// to that build possible.
+    pub protocol_version_max: u16,
+    /// What to log: a level, or `tracing` directives such as `info,aqueduct::consensus=debug`.
+    pub log: String,
+
+    /// The timing of consensus, and the limits of its background work.
     #[serde(flatten)]
     pub consensus: ConsensusSettings,
 
@@ -128,10 +187,10 @@ pub struct Settings {
     pub stay_if_overloaded: bool,
 
     /// Whether a node exits when it has left its cluster or was removed. If not, it stays in quarantine.
-    pub(crate) exit_if_removed: OnByDefault,
+    pub exit_if_removed: bool,
 
     /// The most durable proxies that have series of their own in `/metrics`.
-    pub metrics_proxies_max: SeriesLimit,
+    pub metrics_proxies_max: u32,
 
     /// The memory that the node may use; 0 for no limit. Unset, it is the limit of the node's control
     /// group, or the machine's memory. Publishes are refused at half of it.
@@ -139,31 +198,86 @@ pub struct Settings {
     pub memory_bytes_max: Option<ByteSize>,
 }
 
-/// A switch whose default is true.
+/// What a quarantined node does about its damaged data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct OnByDefault(pub bool);
-
-impl Default for OnByDefault {
-    fn default() -> OnByDefault {
-        OnByDefault(true)
-    }
+#[serde(rename_all = "lowercase")]
+pub enum Rejoin {
+    /// Wait for an operator to replace the node. The cause of the damage may affect other nodes
+    /// too, so its data may still be needed.
+    Manual,
+    /// Ask the cluster to remove the node, move the data aside once that is committed, and join
+    /// under a new id.
+    Auto,
 }
 
-/// The most objects that have series of their own in `/metrics`. The default is 10,000.
+/// When a node spends idle processor time to acknowledge sooner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct SeriesLimit(pub u32);
-
-impl Default for SeriesLimit {
-    fn default() -> SeriesLimit {
-        SeriesLimit(10_000)
-    }
+#[serde(rename_all = "lowercase")]
+pub enum Polling {
+    /// On a virtual machine whose host is slow to resume idle processors.
+    Auto,
+    /// On any machine with two processors or more.
+    Always,
+    /// Never; the default.
+    Never,
 }
 
-impl From<Config> for Settings {
-    fn from(config: Config) -> Settings {
-        Settings { config, ..Settings::default() }
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            data_dir: "aqueduct-data".into(),
+            listen: "127.0.0.1:7400".into(),
+            peer: "127.0.0.1:7401".into(),
+            admin: "127.0.0.1:7402".into(),
+            http: "127.0.0.1:7403".into(),
+            advertise_listen: None,
+            advertise_peer: None,
+            advertise_admin: None,
+            bootstrap: false,
+            join: Vec::new(),
+            cluster_token_file: None,
+            client_token_file: None,
+            insecure_bind: false,
+            snapshot_log_bytes: ByteSize::mib(64),
+            log_tail_bytes: ByteSize(limits::LOG_TAIL_BYTES as u64),
+            free_space_floor: ByteSize::mib(512),
+            ballast: ByteSize::mib(64),
+            event_bytes_max: ByteSize::mib(1),
+            busy_poll: Polling::Never,
+            shutdown_grace_ms: 5000,
+            exit_if_quarantined: false,
+            rejoin: Rejoin::Manual,
+            protocol_version_max: PROTOCOL_VERSION,
+            log: "info,openraft=warn,openraft::core::heartbeat=error,tarpc=warn".into(),
+            consensus: ConsensusSettings::default(),
+            cluster_name: None,
+            initial_cluster: Vec::new(),
+            advertise_host: None,
+            cluster_token_also_file: None,
+            client_token_also_file: None,
+            tls_cert_file: None,
+            tls_key_file: None,
+            tls_ca_file: None,
+            tls_mode: None,
+            tls_peer_cert_file: None,
+            tls_peer_key_file: None,
+            tls_bridge_ca_file: None,
+            bridge_http_proxy: None,
+            quic: None,
+            rpc: None,
+            cors_allow: Vec::new(),
+            sqs_account: None,
+            webhook_allow: Vec::new(),
+            webhook_ca_file: None,
+            udp: None,
+            udp_channel: None,
+            udp_allow: Vec::new(),
+            udp_token_file: None,
+            stay_if_overloaded: false,
+            exit_if_removed: true,
+            metrics_proxies_max: 10_000,
+            memory_bytes_max: None,
+        }
     }
 }
 
@@ -198,9 +312,9 @@ impl Settings {
         with_port.strip_suffix(":0").filter(|bare| bare.contains(host)).map(String::from)
     }
 
-    /// The basic settings, in which `advertise_host` fills the advertised addresses that are unset.
-    pub(crate) fn advertised(&self) -> Config {
-        let mut config = self.config.clone();
+    /// These settings, in which `advertise_host` fills the advertised addresses that are unset.
+    pub(crate) fn advertised(&self) -> Settings {
+        let mut config = self.clone();
         let Some(host) = self.advertised_host() else { return config };
         for (advertised, bound) in [
             (&mut config.advertise_listen, &config.listen),
@@ -281,8 +395,12 @@ mod tests {
     fn a_reload_takes_only_some_settings() {
         let running = Settings::default();
         assert!(RELOADED.iter().all(|key| running.table().contains_key(*key)));
-        let config = Config { log: "debug".into(), listen: "a:1".into(), ..Config::default() };
-        let wanted = Settings { tls_cert_file: Some("node.pem".into()), ..config.into() };
+        let wanted = Settings {
+            log: "debug".into(),
+            listen: "a:1".into(),
+            tls_cert_file: Some("node.pem".into()),
+            ..Settings::default()
+        };
         let reloaded = running.reloaded(&wanted).unwrap();
         assert_eq!(running.differences(&reloaded), ["log", "tls_cert_file"]);
         assert_eq!(reloaded.differences(&wanted), ["listen"]);

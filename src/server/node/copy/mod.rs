@@ -58,7 +58,7 @@ pub async fn check_advertised(
     identity: Identity,
     is_damaged: bool,
 ) -> Option<String> {
-    let peer_addr = context.settings.config.advertise_peer.as_deref()?;
+    let peer_addr = context.settings.advertise_peer.as_deref()?;
     let check = CopyCheck { context, identity, peer_addr, is_damaged };
     await_name(peer_addr).await;
     match timeout(ADVERTISED_MAX, check.at(peer_addr, false)).await {
@@ -138,7 +138,7 @@ impl CopyCheck<'_> {
     /// so at a new address the node also waits for an original that restarts.
     pub async fn of_damaged(&self) -> Option<String> {
         let mut servers = self.context.configured_peers();
-        servers.extend(known_peers::read(&self.context.settings.config.data_dir));
+        servers.extend(known_peers::read(&self.context.settings.data_dir));
         let mut absent_since = Instant::now();
         loop {
             match self.by_leader(&servers, None).await {

@@ -35,10 +35,9 @@ impl Renewal {
 }
 
 fn files(settings: &Settings) -> Vec<PathBuf> {
-    let config = &settings.config;
     let always = [
-        &config.cluster_token_file,
-        &config.client_token_file,
+        &settings.cluster_token_file,
+        &settings.client_token_file,
         &settings.cluster_token_also_file,
         &settings.client_token_also_file,
         &settings.tls_ca_file,

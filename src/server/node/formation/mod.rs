@@ -74,7 +74,7 @@ pub async fn find_cluster(
     listeners: &Sockets,
     health: &Health<Network>,
 ) -> Result<Option<Admission>, NodeError> {
-    let config = &context.settings.config;
+    let config = &context.settings;
     // Saved peers mean that this directory belonged to a cluster, so it never founds one.
     let former_peers = known_peers::read(&config.data_dir);
     let is_new = former_peers.is_empty();

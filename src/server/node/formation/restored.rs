@@ -98,7 +98,7 @@ impl<'a> RestoreCheck<'a> {
             && !check.peers.is_empty()
             && check.is_alone()
             // The last member of a cluster that has shrunk may have its newest id too.
-            && known_peers::read(&context.settings.config.data_dir).is_empty();
+            && known_peers::read(&context.settings.data_dir).is_empty();
         applies.then_some(check)
     }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::{filters, webhooks};
 use crate::adapters::webhook;
 use crate::core::machine::{Channel, Machine, Proxy};
-use crate::node::config::SeriesLimit;
 use crate::operations::admin::unevaluated;
 use crate::support::metrics::Sample;
 use crate::types::{Outcome, ProxyActivity, ProxyId};
@@ -31,7 +30,7 @@ impl<'a> Selection<'a> {
     pub fn new(
         facts: &'a Machine,
         backlogs: Option<&'a Backlogs>,
-        SeriesLimit(max): SeriesLimit,
+        max: u32,
         sample: &mut Sample,
     ) -> Self {
         let mut ids: Vec<_> = facts.all_proxies().map(Proxy::first_id).collect();

@@ -11,7 +11,6 @@ use crate::core::access::Principal;
 use crate::core::consensus::PageCounts;
 use crate::core::delivery::{MachinePair, StateCopy};
 use crate::core::machine::{Channel, Proxy};
-use crate::node::config::SeriesLimit;
 use crate::node::router::Services;
 use crate::node::{hosts, schedules, system};
 use crate::support::metrics::Sample;
@@ -88,7 +87,7 @@ impl State {
         }
     }
 
-    pub fn metrics(&self, limit: SeriesLimit, sample: &mut Sample) {
+    pub fn metrics(&self, limit: u32, sample: &mut Sample) {
         let machines = self.copy.machines();
         capacity::state_metrics(&machines, sample);
         hosts::metrics(&self.hosts, sample);

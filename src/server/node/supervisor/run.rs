@@ -50,7 +50,7 @@ impl Run {
         &self,
         context: &NodeContext,
     ) -> Result<Option<Admission>, NodeError> {
-        let unassigned = self.listeners.member(&context.settings.config, NodeId(0));
+        let unassigned = self.listeners.member(&context.settings, NodeId(0));
         find_cluster(context, &unassigned, &self.listeners, &self.health).await
     }
 
@@ -119,7 +119,7 @@ impl Run {
         announce: &impl Fn(Announcement),
     ) -> Result<RunOutcome, NodeError> {
         let Run { listeners, http_addr, http_shutdown, health, mut background } = self;
-        let member = listeners.member(&context.settings.config, storage.identity.node);
+        let member = listeners.member(&context.settings, storage.identity.node);
         let ended = async {
             let node = RunningNode::start(context, storage, member, seed_peers, health).await?;
             let checked = match node.rule_out_copy(context, &listeners).await {

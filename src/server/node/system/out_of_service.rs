@@ -26,8 +26,8 @@ pub async fn announce_outage(
     kind: Kind,
     mut data: Value,
 ) {
-    let mut servers = known_peers::read(&context.settings.config.data_dir);
-    servers.extend_from_slice(&context.settings.config.join);
+    let mut servers = known_peers::read(&context.settings.data_dir);
+    servers.extend_from_slice(&context.settings.join);
     if servers.is_empty() {
         return;
     }

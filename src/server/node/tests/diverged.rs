@@ -3,10 +3,10 @@
 use super::*;
 
 /// Starts a node for the first time. Returns it with the settings that keep its addresses.
-async fn first_start(config: Config) -> (Running, Config) {
+async fn first_start(config: Settings) -> (Running, Settings) {
     let mut node = start(config.clone());
     let Ready { client, peer, admin, http, .. } = node.ready().await;
-    (node, Config { listen: client, peer, admin, http, rejoin: Rejoin::Auto, ..config })
+    (node, Settings { listen: client, peer, admin, http, rejoin: Rejoin::Auto, ..config })
 }
 
 async fn quarantine_reason(node: &Running) -> String {
@@ -25,7 +25,7 @@ async fn a_diverged_node_is_quarantined_and_stays_so_without_its_peers() {
     let dir = tempfile::tempdir().unwrap();
     let (first, one) = first_start(bootstrapping(&dir.path().join("1"))).await;
     let joining =
-        |name: &str| Config { join: vec![one.peer.clone()], ..config(&dir.path().join(name)) };
+        |name: &str| Settings { join: vec![one.peer.clone()], ..config(&dir.path().join(name)) };
     let (second, two) = first_start(joining("2")).await;
     let (third, three) = first_start(joining("3")).await;
     second.stop().await.unwrap();
@@ -40,7 +40,7 @@ async fn a_diverged_node_is_quarantined_and_stays_so_without_its_peers() {
     third.stop().await.unwrap();
     first.stop().await.unwrap();
 
-    let mut first = start(Config { data_dir: image, ..one });
+    let mut first = start(Settings { data_dir: image, ..one });
     let second = start(two);
     assert_eq!(publish(&first.ready().await.client, "new").await, 1);
     let third = start(three.clone());

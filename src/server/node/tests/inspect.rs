@@ -49,7 +49,7 @@ impl Rig {
     async fn new(qos: &[(&str, &str)]) -> Rig {
         let dir = tempfile::tempdir().unwrap();
         let event_bytes_max = ByteSize(limits::EVENT_BYTES_CEILING as u64);
-        let mut node = start(Config { event_bytes_max, ..bootstrapping(&dir.path().join("1")) });
+        let mut node = start(Settings { event_bytes_max, ..bootstrapping(&dir.path().join("1")) });
         let ready = node.ready().await;
         let (admin, channel) = (admin(&ready.admin), name("orders"));
         let (mut set, settings) =

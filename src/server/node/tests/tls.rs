@@ -9,17 +9,17 @@ async fn a_damaged_node_reports_and_rejoins_over_tls() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
     init_certificates(dir.path(), &["127.0.0.1".into()], 90).unwrap();
-    let start = |config: Config| {
-        start_with(Settings {
+    let start = |config: Settings| {
+        start(Settings {
             tls_cert_file: Some(path("node.pem")),
             tls_key_file: Some(path("node.key")),
             tls_ca_file: Some(path("ca.pem")),
-            ..config.into()
+            ..config
         })
     };
     let mut first = start(bootstrapping(&path("1")));
     let one = first.ready().await;
-    let joining = |name| Config { join: vec![one.peer.clone()], ..config(&path(name)) };
+    let joining = |name| Settings { join: vec![one.peer.clone()], ..config(&path(name)) };
     let mut second = start(joining("2"));
     second.ready().await;
     let mut third = start(joining("3"));
@@ -42,7 +42,7 @@ async fn a_damaged_node_reports_and_rejoins_over_tls() {
     assert!(plain.to_string().contains("only TLS"), "{plain}");
     third.stop().await.unwrap();
 
-    let third = start(Config { rejoin: Rejoin::Auto, ..joining("3") });
+    let third = start(Settings { rejoin: Rejoin::Auto, ..joining("3") });
     let is_back = |said: &Announcement| matches!(said, Announcement::Ready { node_id, .. } if *node_id > damaged);
     let rejoined = async {
         while !third.announced.lock().iter().any(is_back) {

@@ -30,8 +30,7 @@ async fn start(mode: TlsMode, connections_max: usize) -> Served {
     init_certificates(dir.path(), &["127.0.0.1".into()], 90).unwrap();
     std::fs::write(dir.path().join("token"), TOKEN).unwrap();
     let mut settings = Settings::default();
-    (settings.config.data_dir, settings.config.client_token_file) =
-        (dir.path().into(), path("token"));
+    (settings.data_dir, settings.client_token_file) = (dir.path().into(), path("token"));
     (settings.tls_cert_file, settings.tls_key_file) = (path("node.pem"), path("node.key"));
     settings.tls_mode = Some(mode);
     let credentials = Credentials::new(settings.clone()).unwrap();
