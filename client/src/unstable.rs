@@ -12,7 +12,6 @@ pub use crate::transport::splice::splice_with_last;
 pub use crate::types::unstable::*;
 #[cfg(feature = "admin")]
 pub use crate::wire::admin::server::{RequestHandler, mismatched_response, serve_requests};
-pub use crate::wire::handshake::BRIDGE_UPDATES_SINCE;
 
 #[cfg(feature = "quic")]
 pub mod quic {

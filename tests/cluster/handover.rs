@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::http::client::Http;
-use crate::support::{CLIENT_TOKEN, Cluster, SOON, cluster, secured_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, secured_cluster};
 
 const OVERLOADED: &str = "aqueduct_leader_overloaded{cause=\"scheduling\"} 1.0";
 const HANDED_OVER: &str = "aqueduct_overload_handovers_total{cause=\"scheduling\"} 1.0";

@@ -69,9 +69,6 @@ pub struct Suspect {
 }
 
 impl Suspect {
-    /// The protocol version that introduced this message.
-    pub const SINCE: u16 = 15;
-
     /// The message for this delivery.
     pub fn new(consumer: u32, seq: Seq, lease: Lease) -> Suspect {
         Suspect { consumer, seq, lease }

@@ -14,24 +14,6 @@ use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_toke
 pub const PROTOCOL_VERSION: u16 = 18;
 /// The oldest protocol version that this build speaks: that of the release before it.
 pub const PROTOCOL_VERSION_MIN: u16 = 18;
-/// The version since which events may have a route, and durable consumers receive their backlog.
-pub const ROUTES_SINCE: u16 = 10;
-/// The version since which routes carry acceptance times, and nodes exchange their clocks.
-pub const DATED_SINCE: u16 = 11;
-
-/// The version since which redelivery delays are replicated.
-pub const DELAYS_SINCE: u16 = 12;
-/// The version since which `max_suppliers` counts connected suppliers.
-pub const SUPPLIER_LIMIT_SINCE: u16 = 12;
-/// The version since which subscriptions may have a filter, and proxies can be purged and moved.
-pub const FILTERS_SINCE: u16 = 13;
-/// The version since which leases are recorded in the log, can be claimed, and have a chosen length.
-pub const RECORDED_LEASES_SINCE: u16 = 14;
-/// The version since which any client may learn the members' addresses, and a supplier is told of
-/// events that have expired on arrival.
-pub const NOTICES_SINCE: u16 = 14;
-/// The version since which bridges can be changed, and a client that only receives sends pings too.
-pub const BRIDGE_UPDATES_SINCE: u16 = 15;
 
 const MAGIC: [u8; 4] = *b"AQDT";
 const HELLO: u8 = 0x01;

@@ -124,9 +124,6 @@ pub struct PullNamed {
 }
 
 impl PullNamed {
-    /// The protocol version that introduced it.
-    pub const SINCE: u16 = 15;
-
     /// The message for `leased` with this id and worker.
     pub fn new(leased: PullLeased, id: Option<u64>, worker: Option<String>) -> PullNamed {
         PullNamed { leased, id, worker, rule: LeaseRule::Native }

@@ -51,9 +51,7 @@ pub use codec::{Encoded, Payload, WireError};
 pub use deliver::{DeadLetter, Deliver, Delivery};
 pub use failures::{LeaseRule, SettleReported, Suspect};
 pub use handshake::{
-    ClientOrigin, DATED_SINCE, DELAYS_SINCE, FILTERS_SINCE, Greeting, Hello, NOTICES_SINCE,
-    PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, RECORDED_LEASES_SINCE, ROUTES_SINCE,
-    SUPPLIER_LIMIT_SINCE, Service, Welcome,
+    ClientOrigin, Greeting, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Service, Welcome,
 };
 pub use leases::{
     Claim, Hangup, Held, LeaseTerms, PullLeased, PullNamed, SettleAndPull, TouchDelivery,

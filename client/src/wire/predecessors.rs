@@ -16,9 +16,6 @@ pub struct Predecessors {
 }
 
 impl Predecessors {
-    /// The first protocol version with this message.
-    pub const SINCE: u16 = 15;
-
     /// The message for one consumer.
     pub fn new(consumer: u32, clusters: Vec<(Seq, ClusterId)>) -> Predecessors {
         Predecessors { consumer, clusters }

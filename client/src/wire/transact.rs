@@ -28,9 +28,6 @@ pub struct Transact {
 }
 
 impl Transact {
-    /// The first protocol version that has it.
-    pub const SINCE: u16 = 15;
-
     /// Refuses a transaction that has no items, or too many.
     pub fn check_counts(acks: usize, events: usize) -> Result<(), Rejection> {
         let max = limits::TRANSACTION_ITEMS_MAX;
@@ -69,9 +66,6 @@ pub struct TransactIf {
 }
 
 impl TransactIf {
-    /// The first protocol version that has it.
-    pub const SINCE: u16 = 18;
-
     /// Creates the message.
     pub fn new(transact: Transact, versions: Vec<(u32, Seq)>) -> TransactIf {
         TransactIf { transact, versions }

@@ -48,20 +48,14 @@ use std::str::FromStr;
 
 use self::eval::Evaluator;
 pub use self::explain::{EvalError, Mismatch, ShownValue};
-use self::functions::Function;
 pub use self::origin::Origin;
 pub use self::parse_error::ParseError;
 pub use self::selector::{Cause, Exclusion, Selector};
 pub use self::set::{Matches, Members, SelectorSet, is_error_reason};
 pub use self::subject::Subject;
-use self::syntax::{Expr, Kind};
+use self::syntax::Expr;
 pub use self::value::Value;
 use crate::types::{Rejection, Subscription};
-
-/// The protocol version since which `IN` takes a list of the body.
-const LISTS_SINCE: u16 = 14;
-/// The protocol version since which there is the function `IS_FOR`.
-const IS_FOR_SINCE: u16 = 15;
 
 /// A parsed expression. `Display` gives its text.
 ///
@@ -137,27 +131,6 @@ impl fmt::Display for Filter {
 pub fn check(subscription: &Subscription) -> Result<(), Rejection> {
     subscription.filter().map(Filter::from_str).transpose()?;
     Ok(())
-}
-
-/// Calls `check_version` for what a subscription's filter has that the first nodes with filters
-/// cannot parse. Such a node would deliver nothing when it leads.
-pub fn check_versions(
-    subscription: &Subscription,
-    check_version: &dyn Fn(u16, &str) -> Result<(), Rejection>,
-) -> Result<(), Rejection> {
-    let mut newest = None;
-    if let Some(Ok(root)) = subscription.filter().map(parser::parse) {
-        root.walk(&mut |expr| {
-            newest = newest.max(match expr.kind {
-                Kind::InData { .. } => Some((LISTS_SINCE, "IN with a list of the body")),
-                Kind::Call { function: Some(Function::IsFor), .. } => {
-                    Some((IS_FOR_SINCE, "IS_FOR"))
-                }
-                _ => None,
-            });
-        });
-    }
-    newest.map_or(Ok(()), |(since, feature)| check_version(since, feature))
 }
 
 /// Gives `asked` the text of an `existing` filter if both parse to the same tree. The state machine

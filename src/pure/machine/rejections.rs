@@ -70,10 +70,8 @@ pub fn reserved_name() -> Rejection {
 
 /// The rejection of `@system` in a cluster that does not have it yet.
 pub fn no_system_channel() -> Rejection {
-    Rejection::new(Code::UnknownChannel, "there is no channel '@system' yet").hint(
-        "the cluster creates it when every member is up and speaks protocol version 13: upgrade all \
-         nodes, and remove `protocol_version_max` from their settings",
-    )
+    Rejection::new(Code::UnknownChannel, "there is no channel '@system' yet")
+        .hint("a new cluster creates it once all its founders have joined: try again")
 }
 
 pub fn no_webhook(proxy: &Name) -> Rejection {

@@ -7,7 +7,7 @@ use aqueduct::wire::{LaneTarget, Service};
 use serde_json::json;
 
 use super::connections::{Admin, Wire, leader_and_follower, open_lane, subscriber};
-use crate::support::{CLIENT_TOKEN, both, cluster, secured_cluster};
+use crate::support::{CLIENT_TOKEN, both, secured_cluster};
 
 const RIGHTS: [&str; 4] = ["--publish", "default", "--consume", "default"];
 

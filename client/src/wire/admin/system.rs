@@ -6,9 +6,6 @@ use serde_json::Value;
 use super::{ChannelEntry, ChannelReport, ClockReport, ClusterStatus, StretchedTiming};
 use crate::types::{Name, NodeId, Timestamp};
 
-/// The first protocol version that has the channel `@system`.
-pub const SYSTEM_SINCE: u16 = 13;
-
 /// The channel `@system`, which the lists of channels leave out.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -18,7 +18,7 @@ pub fn run(file: &File, cluster: &Cluster, plan: &Plan, now: Timestamp) -> Resul
     if plan.changes.is_empty() {
         return Ok(());
     }
-    let mut trial = Trial { machine: Machine::new(), cluster, now };
+    let mut trial = Trial { machine: Machine::at_newest_level(), cluster, now };
     for channel in cluster.channels.values() {
         if !cluster.definitions.contains_key(&Key::of_channel(&channel.name)) {
             trial.assume(&channel.name, channel.best_effort);

@@ -22,7 +22,7 @@ pub(crate) fn known_members(bridge: &Bridge) -> KnownMembers {
     }
 }
 
-/// Records each change of `members`, once all nodes of this cluster can read the command.
+/// Records each change of `members`.
 pub(super) async fn record(
     (cluster, env): (&impl Cluster, &impl Runtime),
     bridge: &Bridge,
@@ -33,7 +33,7 @@ pub(super) async fn record(
     loop {
         env.sleep(INTERVAL).await;
         let learned = members.learned();
-        if learned != recorded && cluster.may_record_leases() {
+        if learned != recorded {
             let (bridge, peer, servers) = (bridge.id(), bond.peer, learned.clone());
             if propose(cluster, Command::RecordLearnedServers { bridge, peer, servers })
                 .await

@@ -156,10 +156,6 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.submit_together(submit);
     }
 
-    fn common_version(&self) -> u16 {
-        self.cluster.common_version()
-    }
-
     fn page_budget(&self) -> Budget {
         self.cluster.page_budget()
     }

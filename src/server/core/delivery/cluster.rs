@@ -39,14 +39,6 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// Whether the proposal queue is so long that pull suppliers should not be polled.
     fn is_congested(&self) -> bool;
 
-    /// The newest protocol version that all members speak: commands of a later one are not submitted.
-    fn common_version(&self) -> u16;
-
-    /// Whether all members are known to read lease records, or the log has commands of their version.
-    fn may_record_leases(&self) -> bool {
-        true
-    }
-
     /// What may stay in memory.
     fn page_budget(&self) -> Budget {
         Budget { records_max: u64::MAX }

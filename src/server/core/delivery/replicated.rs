@@ -25,10 +25,6 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         self.enqueue_together(submit);
     }
 
-    fn common_version(&self) -> u16 {
-        Replica::common_version(self)
-    }
-
     fn page_budget(&self) -> Budget {
         Budget { records_max: self.records_max() }
     }

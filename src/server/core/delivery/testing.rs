@@ -184,10 +184,6 @@ impl Cluster for FakeCluster {
         done(Ok(self.apply(command)));
     }
 
-    fn common_version(&self) -> u16 {
-        crate::wire::PROTOCOL_VERSION
-    }
-
     fn is_congested(&self) -> bool {
         self.0.machines.lock().held.is_some()
     }

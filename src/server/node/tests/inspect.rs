@@ -17,7 +17,7 @@ struct Rig {
     channel: Name,
     ready: Ready,
     node: Running,
-    dir: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 fn name(text: &str) -> Name {
@@ -57,7 +57,7 @@ impl Rig {
         set.apply(&settings.unwrap());
         admin.create_channel_with(&channel, &set).await.unwrap();
         let client = Client::connect(Options::new([&ready.client])).await.unwrap();
-        Rig { admin, client, channel, ready, node, dir }
+        Rig { admin, client, channel, ready, node, _dir: dir }
     }
 
     async fn proxy(&self, proxy: &str, filter: Option<&str>) {

@@ -6,7 +6,7 @@ use base64::prelude::BASE64_STANDARD;
 use super::context::AdminContext;
 use super::qos::find_channel;
 use super::rejections::find_proxy;
-use crate::core::machine::{ArchiveNote, ArchiveRecord, Command, ProtocolLevel};
+use crate::core::machine::{ArchiveNote, ArchiveRecord, Command};
 use crate::support::env::Runtime;
 use crate::transport::Net;
 use crate::types::{Code, LaneId, Name, Rejection, limits};
@@ -37,12 +37,6 @@ impl<N: Net> AdminContext<N> {
         if url.len() > limits::ARCHIVE_URL_BYTES_MAX {
             let message = format!("a URL has at most {} bytes", limits::ARCHIVE_URL_BYTES_MAX);
             return Err(Rejection::new(Code::BadRequest, message));
-        }
-        // An archiver is left running through an upgrade, so nobody has chosen this moment for a new command.
-        if !self.replica().may_log(ProtocolLevel::V18) {
-            let message = "not every member is known to speak protocol version 18";
-            return Err(Rejection::new(Code::VersionMismatch, message)
-                .hint("upgrade and start all nodes, and remove protocol_version_max"));
         }
         let note = ArchiveNote { url, index, time, restorable };
         self.execute_unchecked(Command::NoteArchive(Box::new(note))).await.map(drop)

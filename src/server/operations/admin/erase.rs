@@ -13,7 +13,7 @@ use super::rejections::unexpected_reply;
 use super::scan::{Candidates, Criteria, off_runtime};
 use crate::core::access::{Need, Principal};
 use crate::core::filter::Subject;
-use crate::core::machine::{Channel, Command, Machine, ProtocolLevel, Reply, is_of_bridge};
+use crate::core::machine::{Channel, Command, Machine, Reply, is_of_bridge};
 use crate::transport::Net;
 use crate::types::{ChannelId, Code, Direction, Name, Rejection, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{Erased, Erasure, ErasureCursor, UnreadableEvent};
@@ -36,7 +36,6 @@ impl<N: Net> AdminContext<N> {
         dry_run: bool,
         cursor: Option<ErasureCursor>,
     ) -> Result<Erased, Rejection> {
-        self.replica().check_version(ProtocolLevel::V18.version(), "`events erase`")?;
         // A request that finds nothing proposes nothing, and would not notice a newer leader.
         self.linearize().await?;
         let mut result = Erased::default();

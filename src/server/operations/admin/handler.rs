@@ -175,7 +175,7 @@ impl<N: Net> AdminHandler<N> {
         })?;
         match request {
             Request::Join { member } if member.id.0 == 0 && self.caller != Caller::Member => {
-                admin.check_new_node(self.version)?;
+                admin.replica().check_new_node(self.version)?;
                 admin.note_addresses(member);
             }
             Request::Join { member } => admin.note_addresses(member),

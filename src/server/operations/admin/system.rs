@@ -28,19 +28,6 @@ impl<N: Net> AdminContext<N> {
         report
     }
 
-    /// Refuses a joining node that cannot read the cluster's log. It would get a vote, and fail at the
-    /// first entry of a later version.
-    pub(super) fn check_new_node(&self, version: u16) -> Result<(), Rejection> {
-        let since = self.replica().read(|machine| machine.level()).version();
-        if version >= since {
-            return Ok(());
-        }
-        let message = format!(
-            "this cluster's log needs protocol version {since}, and the joining node speaks {version}"
-        );
-        Err(Rejection::new(Code::VersionMismatch, message).hint("upgrade the node first"))
-    }
-
     /// Publishes events on the leader, and before them its election if that is not in the channel yet.
     /// The first call creates the channel, if the cluster is formed.
     pub(crate) async fn announce(&self, events: &[SystemEvent]) -> Result<(), Rejection> {

@@ -38,13 +38,6 @@ impl Versions {
         self.peers.lock().insert(peer, newest);
     }
 
-    /// The newest version that this node and all `members` speak. Members never contacted are
-    /// ignored; a leader has heard from a majority.
-    pub fn common(&self, members: impl Iterator<Item = NodeId>) -> u16 {
-        let known = self.peers.lock();
-        members.filter_map(|id| known.get(&id).copied()).fold(self.own, u16::min)
-    }
-
     /// Refuses `feature` while this node, `me`, or one of `members` speaks less than `since`.
     pub fn check(
         &self,

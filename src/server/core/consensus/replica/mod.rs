@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
 use crate::core::consensus::election::stall::StallState;
 use crate::core::intake::LaneTurns;
-use crate::core::machine::{Command, Machine, ProtocolLevel, Reply};
+use crate::core::machine::{Command, Machine, Reply};
 use crate::core::storage::{LogStore, Storage, StorageError};
 use crate::support::env::{Watch, WatchSender};
 use crate::support::log::error;
@@ -220,15 +220,6 @@ impl<E: RaftRuntime> Replica<E> {
     /// The newest protocol version that this node speaks.
     pub(crate) fn protocol_version(&self) -> u16 {
         self.0.versions.own()
-    }
-
-    /// The newest protocol version that all members speak, as far as this node has met them.
-    pub fn common_version(&self) -> u16 {
-        self.0.versions.common(self.membership().nodes().map(|(id, _)| NodeId(*id)))
-    }
-
-    pub(crate) fn may_log(&self, level: ProtocolLevel) -> bool {
-        self.common_version() >= level.version()
     }
 
     /// Refuses `feature`, with the reason, while a member that this node has met speaks less than
