@@ -413,7 +413,11 @@ impl Conversation {
         self.claims.clear();
         self.lanes_to_ask.clear();
         self.leave = None;
-        self.lanes.all().values_mut().for_each(|lane| lane.disconnected());
+        for lane in self.lanes.all().values_mut() {
+            lane.disconnected();
+            // An overdue event has waited only for an answer on this connection.
+            lane.tick(now);
+        }
         for key in &self.leaving {
             self.consumers.get_mut(key).into_iter().for_each(Consumer::detach_lost);
         }

@@ -181,21 +181,34 @@ proptest! {
         acts in prop::collection::vec(act(), 1..60),
         deadline in 1u32..2000,
     ) {
-        let (mut world, lanes, _) = play(seed, &acts, Mode::Push, MS * deadline);
-        for (key, given) in lanes {
-            // A lane that no server knew in time is refused for good.
-            let Some(identity) = world.conversation.lane(key).unwrap().identity() else { continue };
-            world.check_lane(key, identity.lane, 1, given);
-            if world.conversation.lane(key).unwrap().failed().is_some() {
-                continue;
-            }
-            world.publish(key, "after");
-            world.run_for(MS * deadline.min(1) + Duration::from_secs(1));
-            world.check_lane(key, identity.lane, 1, given + 1);
-            let last = world.reports[&key].last().unwrap();
-            prop_assert!(matches!(last.fate, PublishOutcome::Accepted { duplicate: false, .. }), "{:?}", last);
-        }
+        check_short_deadline(seed, &acts, deadline);
     }
+}
+
+/// Every event gets a true answer although it may time out after `deadline` ms, and its lane goes on.
+fn check_short_deadline(seed: u64, acts: &[Act], deadline: u32) {
+    let (mut world, lanes, _) = play(seed, acts, Mode::Push, MS * deadline);
+    for (key, given) in lanes {
+        // A lane that no server knew in time is refused for good.
+        let Some(identity) = world.conversation.lane(key).unwrap().identity() else { continue };
+        world.check_lane(key, identity.lane, 1, given);
+        if world.conversation.lane(key).unwrap().failed().is_some() {
+            continue;
+        }
+        world.publish(key, "after");
+        world.run_for(MS * deadline.min(1) + Duration::from_secs(1));
+        world.check_lane(key, identity.lane, 1, given + 1);
+        let last = world.reports[&key].last().unwrap();
+        assert!(matches!(last.fate, PublishOutcome::Accepted { duplicate: false, .. }), "{last:?}");
+    }
+}
+
+#[test]
+fn an_overdue_event_is_answered_as_soon_as_the_connection_of_its_retry_is_lost() {
+    use Act::*;
+    let refusal = Refuse(0, Code::Overloaded);
+    let acts = [refusal, Publish(1), Rounds(1), Strike(Fault::Silence), Publish(1), Publish(1)];
+    check_short_deadline(0, &acts, 801);
 }
 
 #[test]
