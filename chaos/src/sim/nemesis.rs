@@ -20,25 +20,18 @@ const REMOVAL_MAX_MS: u64 = 3_000;
 
 /// Spawns a task for each fault of the schedule. Each fault undoes itself.
 ///
-/// Returns the number of faults that have not ended, and that a cluster with a leader can hide. A power
-/// cut at a removal can come seconds after its time in the schedule. With full disks, nodes are up for
-/// moments only. Behind links that stall, a leader is replaced only after seconds.
+/// Returns the number of faults that have not ended. A cluster can have a leader while some go on.
 pub fn schedule_faults(cluster: &Cluster, steps: &[Timed]) -> Arc<AtomicUsize> {
     let open_faults = Arc::new(AtomicUsize::new(0));
     // An edit must not be recorded as a fault, which would excuse duplicates.
     for timed in steps.iter().filter(|timed| !matches!(timed.step, Step::Edit { .. })).cloned() {
         let cluster = cluster.clone();
         let open_faults = open_faults.clone();
-        let is_awaited = matches!(
-            timed.step,
-            Step::CutPowerAtRemoval { .. } | Step::FullDisk { .. } | Step::StallLarge { .. }
-        );
-        let count = usize::from(is_awaited);
-        open_faults.fetch_add(count, Ordering::Relaxed);
+        open_faults.fetch_add(1, Ordering::Relaxed);
         executor::spawn(async move {
             executor::sleep(Duration::from_millis(timed.at_ms)).await;
             cluster.suffer(timed.step).await;
-            open_faults.fetch_sub(count, Ordering::Relaxed);
+            open_faults.fetch_sub(1, Ordering::Relaxed);
         });
     }
     open_faults

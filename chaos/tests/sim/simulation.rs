@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use aqueduct_chaos::sim::coverage::OF_CLUSTERS;
-use aqueduct_chaos::sim::plan::{self, Plan};
+use aqueduct_chaos::sim::plan::{self, Cut, Plan, Step, Timed};
 use aqueduct_chaos::sim::{Simulation, WorldPlan, draw_world, run, watch_panics};
 use aqueduct_chaos::verdict::Coverage;
 use parking_lot::Mutex;
@@ -84,6 +84,19 @@ fn a_slow_consumer_gets_its_events_from_sealed_pages() {
     for path in ["page_seals_proposed", "pages_loaded"] {
         assert!(covered.contains_key(path), "no {path} in {covered:?}");
     }
+}
+
+#[test]
+fn the_phase_without_faults_begins_after_the_last_fault_has_ended() {
+    // The cluster keeps its leader during this partition, which outlasts the time for faults.
+    let step = Step::Partition { cut: Cut::BetweenFollowers, for_ms: 4_000 };
+    let plan = plan::draw(SEEDS).with_steps(vec![Timed { at_ms: 12_500, step }]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let violations = run(&plan, Some(file.reopen().unwrap())).findings.violations;
+    assert!(violations.is_empty(), "{violations:?}");
+    let trace = std::fs::read_to_string(file.path()).unwrap();
+    let ended = trace.find(r#""stage":"end""#).unwrap();
+    assert!(ended < trace.find(r#""phase":"heal""#).unwrap());
 }
 
 #[test]
