@@ -22,7 +22,7 @@ const LAYERS: &[&[&str]] = &[
     &["machine", "dispatch", "intake", "wire", "transport", "storage", "event_content"],
     &["clock"],
     &["consensus", "client", "access", "tls", "cron", "machine_pair"],
-    &["pager"],
+    &["pager", "offline"],
     &["hosts", "delivery", "handover", "qos_warnings", "reports"],
     &["session", "interface", "actions"],
     &["relay", "agent", "bridge", "http", "webhook", "datagram"],

@@ -3,7 +3,7 @@
 
 pub use aqueduct_client::unstable as client;
 
-pub use crate::core::{filter, intake};
+pub use crate::core::{filter, intake, offline};
 pub use crate::operations::agent;
 pub use crate::support::{actions, env, event_times, planted, qos_warnings, reports, version};
 
@@ -18,7 +18,7 @@ pub mod bridge {
 pub mod consensus {
     pub use crate::core::consensus::{
         ClientRoute, LEADER_WAIT, Member, Options, Pace, ProposeError, RaftRuntime, Replica,
-        SpaceOptions, StartError, offline, route, serve_peer,
+        SpaceOptions, StartError, route, serve_peer,
     };
 }
 
@@ -35,9 +35,9 @@ pub mod delivery {
 #[cfg(fuzzing)]
 pub mod fuzz {
     pub use crate::adapters::http::sqs::fuzz::{check_sqs_parameters, is_sqs_request_signed};
-    pub use crate::core::consensus::offline::fuzz::restore_in_memory;
     pub use crate::core::filter::fuzz::find_in_json;
     pub use crate::core::filter::{Members, Selector, SelectorSet};
+    pub use crate::core::offline::fuzz::restore_in_memory;
 }
 
 pub mod http {

@@ -19,7 +19,7 @@ use super::store::{Fault, Folder, Store, refuse_foreign};
 use super::url::Url;
 use super::{base, date_text, failure};
 use crate::args::Common;
-use crate::server::consensus::offline::{ArchivedLog, LogTime};
+use crate::server::offline::{ArchivedLog, LogTime};
 use crate::support::connect::{self, Admin};
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Shutdown;

@@ -7,7 +7,7 @@ use futures::TryStreamExt;
 
 use super::object::{BASES, BaseId, FILES, LOG, Object, PLANS, Piece};
 use super::store::{Fault, Folder};
-use crate::server::consensus::offline::{ArchivedBase, ArchivedLog, LogTime};
+use crate::server::offline::{ArchivedBase, ArchivedLog, LogTime};
 use crate::support::exit::Failure;
 
 /// A base, without its list of files.

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! An object is written whole, and its name tells its content. So an archiver needs no state of its own, and
-//! several can write one archive. The server's `consensus::offline` has the formats.
+//! several can write one archive. The server's `offline` has the formats.
 
 pub mod archiver;
 mod base;

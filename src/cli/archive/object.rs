@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::server::consensus::offline::BackupHead;
+use crate::server::offline::BackupHead;
 use crate::server::storage::FileInfo;
 
 pub const FILES: &str = "files";

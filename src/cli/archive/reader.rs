@@ -9,10 +9,8 @@ use super::progress::Progress;
 use super::store::{Fault, Folder, Store};
 use super::url::Url;
 use super::{date_text, failure};
-use crate::server::consensus::offline::{
-    ArchiveReplay, ArchivedLog, LogTime, OfflineError, ReplayError,
-};
 use crate::server::machine::Calendar;
+use crate::server::offline::{ArchiveReplay, ArchivedLog, LogTime, OfflineError, ReplayError};
 use crate::server::storage::is_snapshot;
 use crate::support::exit::Failure;
 use crate::types::{ClusterId, Timestamp, advice};

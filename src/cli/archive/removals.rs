@@ -5,8 +5,8 @@ use serde::Serialize;
 use super::progress::Progress;
 use super::reader::{Reader, Until};
 use super::store::Fault;
-use crate::server::consensus::offline::ArchivedEntry;
 use crate::server::machine::{Command, Machine, Target};
+use crate::server::offline::ArchivedEntry;
 use crate::support::exit::Failure;
 use crate::types::{ChannelId, ProxyId};
 

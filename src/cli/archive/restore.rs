@@ -8,7 +8,7 @@ use super::object::Object;
 use super::progress::Progress;
 use super::reader::{Reader, Until};
 use super::store::Fault;
-use crate::server::consensus::offline::{Installing, OfflineError, Restoring};
+use crate::server::offline::{Installing, OfflineError, Restoring};
 use crate::support::exit::Failure;
 use crate::support::output;
 

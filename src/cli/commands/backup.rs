@@ -9,7 +9,7 @@ use serde_json::json;
 
 use self::stream::Stream;
 use crate::args::{Backup, Common};
-use crate::server::consensus::offline::{BackupHead, BackupWriter, OfflineError};
+use crate::server::offline::{BackupHead, BackupWriter, OfflineError};
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{backups, connect, output};

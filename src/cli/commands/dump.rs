@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use serde_json::json;
 
 use crate::args::{Common, Format, LogDump, SnapshotDump};
-use crate::server::consensus::offline::{
+use crate::server::offline::{
     Content, DumpedChannel, DumpedCommand, DumpedEntry, DumpedRegisters, DumpedSnapshot,
     DumpedState, DumpedStore, LogFilter, LogItem, dump_log, dump_store,
 };

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::json;
 
 use crate::args::{Common, Recover};
-use crate::server::consensus::offline::{
+use crate::server::offline::{
     Destination, LostEvents, NewCluster, OfflineError, Outgoing, RecoveredChannel, Recovery,
     recover_as,
 };

@@ -8,9 +8,7 @@ use crate::archive::date_text;
 use crate::archive::reader::{Reader, Until};
 use crate::archive::url::Url;
 use crate::args::{Common, Restore};
-use crate::server::consensus::offline::{
-    BackupReader, Installing, RestoreReport, Restored, Restoring,
-};
+use crate::server::offline::{BackupReader, Installing, RestoreReport, Restored, Restoring};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::{self, escape};
 use crate::types::{Name, advice};
@@ -142,7 +140,7 @@ fn text(report: &RestoreReport) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::consensus::offline::{BackupHead, Outgoing};
+    use crate::server::offline::{BackupHead, Outgoing};
     use crate::types::{ClusterId, NodeId, parse};
 
     fn text_of_restore(taken_at: u64) -> String {

@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 
 use super::connect::Admin;
 use super::exit::Failure;
-use crate::server::consensus::offline::BackupHead;
+use crate::server::offline::BackupHead;
 use crate::server::storage::FileInfo;
 use crate::wire::admin::BackupFile;
 

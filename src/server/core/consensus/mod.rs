@@ -42,7 +42,6 @@ mod keys;
 mod level;
 mod member;
 mod memory;
-pub mod offline;
 mod payload;
 mod peer;
 mod propose;
@@ -51,8 +50,9 @@ mod replica;
 mod route;
 mod shared_state;
 mod snapshot;
+pub(crate) mod stored;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod timings;
 
 pub use changes::Changes;

@@ -7,6 +7,7 @@ use super::context::AdminContext;
 use super::qos::find_channel;
 use super::rejections::find_proxy;
 use crate::core::machine::{ArchiveNote, ArchiveRecord, Command};
+use crate::core::offline::ArchivedLog;
 use crate::support::env::Runtime;
 use crate::transport::Net;
 use crate::types::{Code, LaneId, Name, Rejection, limits};
@@ -22,7 +23,7 @@ impl<N: Net> AdminContext<N> {
         // Everything that was acknowledged before `now` is applied after this.
         self.linearize().await?;
         let read = move || {
-            let piece = replica.log_for_archive(after, now)?;
+            let piece = ArchivedLog::read(&replica, after, now)?;
             Ok(BackupPiece { base64: BASE64_STANDARD.encode(piece.encode()) })
         };
         let stopping = || Err(Rejection::new(Code::ShuttingDown, "the node is stopping"));

@@ -8,6 +8,10 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 
+use super::OfflineError;
+use super::replay::decode;
+use crate::core::consensus::Member;
+use crate::core::consensus::stored::{Proposal, RaftPayload, RaftVote, live_keys, unpack};
 use crate::core::machine::{Batch, Command, events};
 use crate::core::storage::{
     Entry, HighWaterMark, Identity, Inspector, LogPiece, RegisterLook, Salvaged, SegmentSummary,
@@ -17,13 +21,6 @@ use crate::types::{
     Counts, EntryId, EventBytes, NodeId, Outcome, PayloadKey, TokenDigest, WebhookSecret,
     WebhookUrl, limits,
 };
-
-use super::super::member::Member;
-use super::OfflineError;
-use super::replay::decode;
-use crate::core::consensus::raft::config::{Proposal, RaftPayload, RaftVote};
-use crate::core::consensus::raft::entry::unpack;
-use crate::core::consensus::snapshot::build::live_keys;
 
 /// The registers of a data directory, as text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -435,7 +432,7 @@ fn snapshot(info: &SnapshotInfo, state: Option<DumpedState>) -> DumpedSnapshot {
 
 fn state(
     machine: &crate::core::machine::Machine,
-    header: &crate::core::consensus::snapshot::build::SnapshotHeader,
+    header: &crate::core::consensus::stored::SnapshotHeader,
 ) -> DumpedState {
     let membership = header.membership.membership();
     let consumer = |proxy: &crate::core::machine::Proxy| DumpedConsumer {

@@ -1,4 +1,4 @@
-//! Offline tools for a stopped node's data: recovery, restore from a backup, and dumps.
+//! A cluster's data outside a running node: backups, archives, recovery, restore and dumps.
 //!
 //! ```text
 //! recover   a data directory ─► replay (snapshot + log) ─┐
@@ -13,6 +13,7 @@
 //! one.
 
 mod archive;
+mod archive_piece;
 mod archive_replay;
 mod backup;
 mod dump;

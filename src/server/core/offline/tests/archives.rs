@@ -18,7 +18,7 @@ async fn execute(node: &Node, command: Command) {
 }
 
 fn read_after(node: &Node, index: u64) -> ArchivedLog {
-    node.log_for_archive(Some(index), Timestamp(0)).unwrap()
+    ArchivedLog::read(node, Some(index), Timestamp(0)).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::OfflineError;
 use super::backup::BackupHead;
-use crate::core::consensus::raft::config::{Proposal, RaftPayload};
-use crate::core::consensus::raft::entry::unpack;
+use crate::core::consensus::stored::{Proposal, RaftPayload, unpack};
 use crate::core::machine::{Batch, Calendar};
 use crate::core::storage::{Entry, StorageError};
 use crate::types::{ClusterId, EntryId, Timestamp};

@@ -7,12 +7,6 @@ use std::sync::atomic::AtomicBool;
 
 use serde::Serialize;
 
-use crate::core::machine::{AgeLimit, Machine};
-use crate::core::storage::{EventStore, NestedStaging, NewDataDir, Staging, StorageError};
-use crate::support::env::disk::{Disk, RealDisk};
-use crate::types::{ClusterId, Name, NodeId, Payload, PayloadKey, Seq};
-
-use super::super::member::Member;
 use super::OfflineError;
 use super::archive::{ArchivedEntry, ArchivedLog};
 use super::archive_replay::{ArchiveReplay, ReplayError};
@@ -20,10 +14,13 @@ use super::backup::{BackupHead, BackupReader};
 use super::outgoing::Outgoing;
 use super::recover::{RecoveredChannel, channels};
 use super::reinit::{FirstMember, NewCluster};
-use crate::core::consensus::payload::cache::EntryEvents;
-use crate::core::consensus::payload::lookup::PayloadError;
-use crate::core::consensus::snapshot::build::add_payloads;
-use crate::core::consensus::snapshot::sources::Sources;
+use crate::core::consensus::Member;
+use crate::core::consensus::PayloadError;
+use crate::core::consensus::stored::{EntryEvents, Sources, add_payloads};
+use crate::core::machine::{AgeLimit, Machine};
+use crate::core::storage::{EventStore, NestedStaging, NewDataDir, Staging, StorageError};
+use crate::support::env::disk::{Disk, RealDisk};
+use crate::types::{ClusterId, Name, NodeId, Payload, PayloadKey, Seq};
 
 /// The memory of applied entries after which their payloads go into a snapshot.
 const SNAPSHOT_EVERY_BYTES: usize = 128 << 20;

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use super::OfflineError;
+use crate::core::consensus::Member;
+use crate::core::consensus::stored::{
+    RaftLeaderId, RaftMembership, RaftVote, SnapshotHeader, live_keys, log_id,
+};
 use crate::core::machine::Machine;
 use crate::core::storage::{Identity, Keys, NewDataDir, Owner, SnapshotWriter};
 use crate::types::{ClusterId, EntryId, NodeId, PayloadKey};
-
-use super::super::member::Member;
-use super::OfflineError;
-use crate::core::consensus::raft::config::{RaftLeaderId, RaftMembership, RaftVote};
-use crate::core::consensus::raft::entry::log_id;
-use crate::core::consensus::snapshot::build::{SnapshotHeader, live_keys};
 
 /// The cluster that a restore or a recovery makes.
 #[derive(Debug, Clone, Copy)]

@@ -6,19 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
+use super::OfflineError;
+use crate::core::consensus::stored::{
+    EntryError, EntryEvents, Proposal, RaftPayload, SnapshotHeader, entry_id, log_id, page_keys,
+    unpack,
+};
 use crate::core::machine::{Batch, BatchError, Machine, SnapshotError};
 use crate::core::storage::{
     Entry, Inspector, Keys, LogPiece, Salvaged, SnapshotInfo, SnapshotWriter, StorageError,
 };
 use crate::support::planted::{Bug, planted};
 use crate::types::{EntryId, Payload, PayloadKey};
-
-use super::OfflineError;
-use crate::core::consensus::payload::cache::EntryEvents;
-use crate::core::consensus::raft::config::{Proposal, RaftPayload};
-use crate::core::consensus::raft::entry::{EntryError, entry_id, log_id, unpack};
-use crate::core::consensus::snapshot::build::SnapshotHeader;
-use crate::core::consensus::snapshot::pages::page_keys;
 
 /// Findings beyond this number are only counted.
 const FINDINGS_MAX: usize = 50;

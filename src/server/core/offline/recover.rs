@@ -5,6 +5,12 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use super::OfflineError;
+use super::outgoing::Outgoing;
+use super::reinit::{FirstMember, NewCluster};
+use super::replay::{ReplayedState, replay_state};
+use crate::core::consensus::Member;
+use crate::core::consensus::stored::{RaftVote, entry_id, live_keys};
 use crate::core::machine::{Loss, Machine};
 use crate::core::storage::{
     Identity, Inspector, NestedStaging, NewDataDir, RegisterLook, StagingDir, StorageError,
@@ -12,15 +18,6 @@ use crate::core::storage::{
 };
 use crate::support::env::disk::{Disk, RealDisk};
 use crate::types::{ClusterId, NodeId, SeqRanges, Timestamp};
-
-use super::super::member::Member;
-use super::OfflineError;
-use super::outgoing::Outgoing;
-use super::reinit::{FirstMember, NewCluster};
-use super::replay::{ReplayedState, replay_state};
-use crate::core::consensus::raft::config::RaftVote;
-use crate::core::consensus::raft::entry::entry_id;
-use crate::core::consensus::snapshot::build::live_keys;
 
 /// Where the new directory goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
