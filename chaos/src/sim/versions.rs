@@ -22,12 +22,13 @@ impl KeysAdmin for Cluster {
     async fn key_events(&self, channel: &Name, key: &str) -> Result<(Seq, Vec<Seq>)> {
         self.answered(async {
             let (replica, channel, end) = self.confirmed_end(channel).await?;
-            let version = replica.key_version(channel, key, end).await?;
+            let version = replica.keys().version(channel, key, end).await?;
             let mut events = Vec::new();
             let mut from = 0;
             while from <= version {
                 let found = replica
-                    .key_events(channel, key, from..version + 1, usize::MAX)
+                    .keys()
+                    .events(channel, key, from..version + 1, usize::MAX)
                     .await?
                     .whole()?;
                 events.extend(found.events.iter().map(|(seq, ..)| *seq));
@@ -44,7 +45,7 @@ impl KeysAdmin for Cluster {
             let mut from = 0;
             while from < end {
                 let found =
-                    replica.key_events(channel, key, from..end, usize::MAX).await?.whole()?;
+                    replica.keys().events(channel, key, from..end, usize::MAX).await?.whole()?;
                 from = found.next;
                 if found.events.is_empty() {
                     continue;

@@ -8,6 +8,7 @@ pub mod access;
 pub mod consensus;
 pub mod cron;
 pub mod delivery;
+pub mod keys;
 pub mod offline;
 pub mod session;
 pub mod storage;

@@ -104,7 +104,7 @@ pub async fn measure(
             Some(threshold) => {
                 let payloads = best_effort.memory_by_channel();
                 let mut holdings = replica.read(|machine| Holdings::of(machine, payloads));
-                holdings.key_index_bytes = replica.key_index_bytes().1;
+                holdings.key_index_bytes = replica.keys().bytes().1;
                 let why = holdings.refusal(replica.me(), used, threshold);
                 if !was_short {
                     warn!("{}. Publishes are refused, because {why}", holdings.state());

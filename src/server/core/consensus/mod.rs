@@ -38,7 +38,6 @@ mod disk;
 mod divergence;
 mod election;
 mod error;
-mod keys;
 mod level;
 mod member;
 mod memory;

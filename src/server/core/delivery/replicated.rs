@@ -54,7 +54,7 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         key: &'a str,
         end: Seq,
     ) -> BoxFuture<'a, Result<Seq, Rejection>> {
-        Box::pin(Replica::key_version(self, channel, key, end))
+        Box::pin(async move { self.keys().version(channel, key, end).await })
     }
 
     fn are_lost(&self, keys: Vec<PayloadKey>) -> BoxFuture<'_, bool> {

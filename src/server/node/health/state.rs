@@ -64,11 +64,12 @@ impl State {
             unindexed: Vec::from_iter(
                 admin
                     .replica()
-                    .key_indexes()
+                    .keys()
+                    .progress()
                     .into_iter()
                     .map(|index| (index.channel, index.behind)),
             ),
-            key_index_bytes: admin.replica().key_index_bytes(),
+            key_index_bytes: admin.replica().keys().bytes(),
             now: admin.replica().now(),
             clients: Clients {
                 subscribers,

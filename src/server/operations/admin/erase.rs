@@ -145,7 +145,8 @@ impl<N: Net> AdminContext<N> {
             Erasure::Filter(filter) => filter,
             Erasure::Key(key) => {
                 check_key(key)?;
-                let found = self.replica().key_events(channel, key, from..end, usize::MAX).await?;
+                let found =
+                    self.replica().keys().events(channel, key, from..end, usize::MAX).await?;
                 let unreadable = found.unreadable.into_iter();
                 result
                     .unreadable

@@ -30,7 +30,7 @@ impl<N: Net> AdminContext<N> {
             .read(|machine| find_channel(machine, name).map(|found| self.empty_page(found)))?;
         page.end = page.end.min(query.end.unwrap_or(Seq::MAX));
         let id = page.channel_id;
-        let version = replica.key_version(id, &query.key, page.end).await?;
+        let version = replica.keys().version(id, &query.key, page.end).await?;
         let max = query.max.unwrap_or(u64::MAX).min(PAGE_EVENTS_MAX) as usize;
         let mut from = self.first_seq(name, query.from).await?;
         let began = Instant::now();
@@ -42,7 +42,7 @@ impl<N: Net> AdminContext<N> {
         {
             let left = max - page.events.len();
             let found =
-                replica.key_events(id, &query.key, from..version + 1, left).await?.whole()?;
+                replica.keys().events(id, &query.key, from..version + 1, left).await?.whole()?;
             from = found.next;
             bytes += found.events.iter().map(|(.., payload)| payload.event.len()).sum::<usize>();
             replica.read(|machine| {
@@ -81,7 +81,8 @@ impl<N: Net> AdminContext<N> {
 
     /// The indexes that this node is building.
     pub(super) fn key_index_builds(&self) -> Vec<KeyIndexBuild> {
-        let building = self.replica().key_indexes().into_iter().filter(|index| !index.is_ready());
+        let building =
+            self.replica().keys().progress().into_iter().filter(|index| !index.is_ready());
         let builds = building.take(BUILDS_MAX).map(|index| {
             let mut build = KeyIndexBuild::new(self.me(), index.channel, index.events);
             build.indexed = index.events - index.behind;

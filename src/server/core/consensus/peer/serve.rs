@@ -211,7 +211,7 @@ async fn answer<E: RaftRuntime>(
         Request::Memory => {
             Response::Memory(replica.memory_shortage(), replica.records_that_fit_here())
         }
-        Request::KeyIndex => Response::KeyIndex { is_building: replica.is_building_key_index() },
+        Request::KeyIndex => Response::KeyIndex { is_building: replica.keys().is_building() },
         Request::Time => Response::Time(replica.wall()),
         Request::Timings => Response::Timings(replica.timings()),
         Request::Offer { vote, meta, files } => {

@@ -1,5 +1,6 @@
 //! [`Replica`], the handle to this node's Raft replica.
 
+mod keys;
 mod options;
 mod pages;
 mod start;
@@ -35,7 +36,6 @@ use super::election::participation::LeaderContact;
 use super::election::preparation::Preparation;
 use super::election::timeouts::{Timeouts, Times};
 use super::error::{ProposeError, StartError};
-use super::keys::Keys;
 use super::member::{Leadership, Member, ReplicaStatus, Role};
 use super::memory::Shortages;
 use super::payload::lookup::PayloadError;
@@ -82,7 +82,7 @@ struct Inner<E: RaftRuntime> {
     write_block: Watch<Option<String>>,
     shortages: Shortages,
     paging: pages::Paging,
-    keys: Keys,
+    key_index: Arc<crate::core::keys::Index>,
     stop: WatchSender<bool>,
     stopped: Watch<bool>,
     /// Held during a change of the membership.
@@ -461,10 +461,6 @@ impl<E: RaftRuntime> Replica<E> {
 
     pub(super) fn shortages(&self) -> &Shortages {
         &self.0.shortages
-    }
-
-    pub(super) fn keys(&self) -> &Keys {
-        &self.0.keys
     }
 
     pub(super) fn stall_state(&self) -> &StallState {

@@ -12,7 +12,6 @@ use crate::core::consensus::election::preparation::Preparation;
 use crate::core::consensus::election::timeouts::Timeouts;
 use crate::core::consensus::election::timer::ElectionTimer;
 use crate::core::consensus::error::StartError;
-use crate::core::consensus::keys::Keys;
 use crate::core::consensus::member::Leadership;
 use crate::core::consensus::payload::lookup::Payloads;
 use crate::core::consensus::payload::scrub::Scrubber;
@@ -33,6 +32,7 @@ use crate::core::consensus::shared_state::SharedState;
 use crate::core::consensus::snapshot::receive::Inbox;
 use crate::core::consensus::snapshot::send::SnapshotSender;
 use crate::core::consensus::timings::TimingsRecorder;
+use crate::core::keys::Index;
 use crate::core::storage::{Identity, Storage, StorageError};
 use crate::support::env::watch;
 use crate::support::planted::{Bug, planted};
@@ -99,7 +99,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         write_block,
         shortages: Default::default(),
         paging: super::pages::Paging::new(options.event_records_max),
-        keys: Keys::new(storage.key_index()),
+        key_index: Arc::new(Index::new(storage.key_index())),
         stop,
         stopped,
         changing: Arc::default(),
@@ -126,8 +126,8 @@ pub async fn start<N: Net, E: RaftRuntime>(
     replica.spawn_eraser(options.erase_within);
     replica.spawn_disk_monitor(dialer, disk, options.space, set_space, set_write_block);
     replica.run_until_stopped(scrubber.run());
-    replica.run_until_stopped(replica.clone().follow_keys());
-    replica.run_until_stopped(replica.clone().compact_keys());
+    replica.run_until_stopped(replica.keys().follow());
+    replica.run_until_stopped(replica.keys().compact());
     replica.stop_when_log_fails();
     replica.spawn_leadership_monitor(set_leadership);
     Ok(replica)

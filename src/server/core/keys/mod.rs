@@ -14,29 +14,59 @@ mod lookup;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::member::MemberInfo;
-use super::peer::links::LinkKind;
-use super::peer::rpc::{Request, Response};
-use super::raft::config::RaftRuntime;
-use super::replica::Replica;
-use crate::core::machine::Channel;
+use crate::core::machine::{Channel, Machine, PageRecords};
 use crate::core::storage::key_index::{Entries, KeyIndex};
+use crate::support::env::Runtime;
 use crate::support::log::warn;
-use crate::types::{ChannelId, Name, NodeId, Rejection, Seq, limits};
+use crate::types::{ChannelId, ClusterId, Name, Payload, PayloadKey, Rejection, Seq, limits};
 
 /// What an entry takes in the buffer, with the unused room of a B-tree.
 const BUFFERED_ENTRY_BYTES: u64 = 28;
-/// How long a handover waits for a voter to say whether its index is ready.
-const ASK_VOTER_MAX: Duration = Duration::from_millis(250);
 
-/// A node's index of keys.
-pub(super) struct Keys {
+/// What the index needs of the node whose events it indexes.
+pub trait Source: Clone + Send + Sync + 'static {
+    fn env(&self) -> &impl Runtime;
+
+    fn cluster_id(&self) -> ClusterId;
+
+    /// Reads the applied state.
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> T;
+
+    /// The records of the page that has this event, if it is sealed.
+    fn read_page(
+        &self,
+        channel: ChannelId,
+        seq: Seq,
+    ) -> impl Future<Output = Result<Option<PageRecords>, Rejection>> + Send;
+
+    fn cached_payload(&self, key: PayloadKey) -> Option<Payload>;
+
+    /// Each payload, or the reason why it cannot be read.
+    fn payloads(
+        &self,
+        keys: Vec<PayloadKey>,
+    ) -> impl Future<Output = Vec<Result<Payload, String>>> + Send;
+
+    fn is_disk_short(&self) -> bool;
+
+    /// The disk space that a merge may take.
+    fn spare_bytes(&self) -> u64;
+}
+
+/// A node's index of keys, with the source of its events. Cheap to clone.
+#[derive(Clone)]
+pub struct Keys<S> {
+    source: S,
+    index: Arc<Index>,
+}
+
+/// The entries of the index, on disk and in memory.
+pub(crate) struct Index {
     store: Arc<dyn KeyIndex>,
     state: Mutex<State>,
     /// The store may have files to merge.
@@ -80,9 +110,9 @@ impl State {
     }
 }
 
-impl Keys {
-    pub fn new(store: Arc<dyn KeyIndex>) -> Keys {
-        Keys { store, state: Mutex::default(), written: Notify::new() }
+impl Index {
+    pub fn new(store: Arc<dyn KeyIndex>) -> Index {
+        Index { store, state: Mutex::default(), written: Notify::new() }
     }
 
     /// Gives the store up after an error in this generation: for good, unless the cause lies outside its files.
@@ -119,12 +149,16 @@ impl KeyIndexState {
     }
 }
 
-impl<E: RaftRuntime> Replica<E> {
+impl<S: Source> Keys<S> {
+    pub(crate) fn new(source: S, index: Arc<Index>) -> Keys<S> {
+        Keys { source, index }
+    }
+
     /// The channels that have `index_keys`.
-    pub(crate) fn key_indexes(&self) -> Vec<KeyIndexState> {
-        let lacks_room = !self.has_room_for_keys();
-        self.read(|machine| {
-            let state = self.keys().state.lock();
+    pub(crate) fn progress(&self) -> Vec<KeyIndexState> {
+        let lacks_room = !self.has_room();
+        self.source.read(|machine| {
+            let state = self.index.state.lock();
             let describe = |channel: &Channel| KeyIndexState {
                 channel: channel.name().clone(),
                 events: channel.next_seq().saturating_sub(channel.first_retained()),
@@ -136,46 +170,32 @@ impl<E: RaftRuntime> Replica<E> {
         })
     }
 
-    pub(super) fn is_building_key_index(&self) -> bool {
-        self.key_indexes().iter().any(|index| !index.is_ready())
-    }
-
-    /// The other voters that say soon that they are building an index. They would refuse lookups as leaders.
-    pub(super) async fn voters_building_keys(&self) -> BTreeSet<NodeId> {
-        let mut voters = self.members();
-        let has_index = self.read(|machine| machine.channels().any(Channel::indexes_keys));
-        voters.retain(|info| has_index && info.voter && info.member.id != self.me());
-        let ask = |voter: MemberInfo| async move {
-            let link = self.links().get(&voter.member, LinkKind::Heartbeat);
-            let answer = link.call(&Request::KeyIndex, Vec::new(), ASK_VOTER_MAX).await;
-            matches!(answer, Ok((Response::KeyIndex { is_building: true }, _)))
-                .then_some(voter.member.id)
-        };
-        join_all(voters.into_iter().map(ask)).await.into_iter().flatten().collect()
+    pub(crate) fn is_building(&self) -> bool {
+        self.progress().iter().any(|index| !index.is_ready())
     }
 
     /// The bytes that the index takes on disk, and in memory.
-    pub(crate) fn key_index_bytes(&self) -> (u64, u64) {
-        let usage = self.keys().store.usage();
-        let buffered: usize = self.keys().state.lock().buffer.0.values().map(BTreeSet::len).sum();
+    pub(crate) fn bytes(&self) -> (u64, u64) {
+        let usage = self.index.store.usage();
+        let buffered: usize = self.index.state.lock().buffer.0.values().map(BTreeSet::len).sum();
         (usage.disk_bytes, usage.memory_bytes + buffered as u64 * BUFFERED_ENTRY_BYTES)
     }
 
     /// Runs a call of the store, and deals with its error. `None` also if the node stops.
-    fn in_key_store<T: Send + 'static>(
+    fn in_store<T: Send + 'static>(
         &self,
         generation: u64,
         call: impl FnOnce(&dyn KeyIndex) -> io::Result<T> + Send + 'static,
     ) -> BoxFuture<'_, Option<T>> {
-        let store = self.keys().store.clone();
+        let store = self.index.store.clone();
         let guarded = move || {
             let call = std::panic::AssertUnwindSafe(|| call(&*store));
             std::panic::catch_unwind(call)
                 .unwrap_or_else(|_| Err(io::Error::other("its library has panicked")))
         };
         Box::pin(async move {
-            let result = self.env().blocking(guarded).await?;
-            result.inspect_err(|error| self.keys().failed(generation, error)).ok()
+            let result = self.source.env().blocking(guarded).await?;
+            result.inspect_err(|error| self.index.failed(generation, error)).ok()
         })
     }
 }

@@ -3,10 +3,10 @@
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
-use crate::core::consensus::raft::config::RaftRuntime;
-use crate::core::consensus::replica::Replica;
+use super::{Keys, Source};
 use crate::core::machine::{Channel, KeyedEvents, Machine, PageRecords, Slot};
 use crate::core::storage::key_index::Query;
+use crate::support::env::Runtime;
 use crate::types::unstable::read_key;
 use crate::types::{ChannelId, Code, OrderKey, Payload, Rejection, Seq, advice, limits};
 
@@ -48,15 +48,10 @@ struct Lookup<'a> {
     generation: u64,
 }
 
-impl<E: RaftRuntime> Replica<E> {
+impl<S: Source> Keys<S> {
     /// The sequence of a key's last event before `end` that is retained and not erased, or 0.
-    pub async fn key_version(
-        &self,
-        channel: ChannelId,
-        key: &str,
-        end: Seq,
-    ) -> Result<Seq, Rejection> {
-        self.await_key_index(channel).await?;
+    pub async fn version(&self, channel: ChannelId, key: &str, end: Seq) -> Result<Seq, Rejection> {
+        self.await_index(channel).await?;
         let lookup = self.begin_lookup(channel, key);
         let mut below = lookup.mark.min(end);
         let mut candidates = Vec::new();
@@ -85,7 +80,7 @@ impl<E: RaftRuntime> Replica<E> {
 
     /// The first events of a key in a range that is not empty; there may be none. Beyond the mark, and in a channel
     /// without an index, it searches the records.
-    pub async fn key_events(
+    pub async fn events(
         &self,
         channel: ChannelId,
         key: &str,
@@ -115,32 +110,34 @@ impl<E: RaftRuntime> Replica<E> {
         only: Option<OrderKey>,
     ) -> Result<KeyedEvents, Rejection> {
         loop {
-            let in_memory = self.read(|machine| {
+            let in_memory = self.source.read(|machine| {
                 find(machine, channel).map(|channel| channel.keyed_events(range.clone(), only))
             });
             let first = match in_memory? {
                 Ok(found) => return Ok(found),
                 Err(first) => first,
             };
-            if let Some((_, records)) = self.read_page(channel, first).await? {
+            if let Some(records) = self.source.read_page(channel, first).await? {
                 return Ok(records.keyed_events(first..range.end, only));
             }
         }
     }
 
-    async fn await_key_index(&self, id: ChannelId) -> Result<(), Rejection> {
-        let deadline = self.env().monotonic() + BUILD_WAIT;
+    async fn await_index(&self, id: ChannelId) -> Result<(), Rejection> {
+        let deadline = self.source.env().monotonic() + BUILD_WAIT;
         loop {
-            match self.read(|machine| self.check_key_index(find(machine, id)?)) {
-                Err(why) if why.code == Code::Overloaded && self.env().monotonic() < deadline => {
-                    self.env().sleep(CHECK_EVERY).await;
+            match self.source.read(|machine| self.check_index(find(machine, id)?)) {
+                Err(why)
+                    if why.code == Code::Overloaded && self.source.env().monotonic() < deadline =>
+                {
+                    self.source.env().sleep(CHECK_EVERY).await;
                 }
                 result => return result,
             }
         }
     }
 
-    fn check_key_index(&self, channel: &Channel) -> Result<(), Rejection> {
+    fn check_index(&self, channel: &Channel) -> Result<(), Rejection> {
         let name = channel.name();
         if !channel.indexes_keys() {
             let hint = if channel.is_ordinary() {
@@ -151,7 +148,7 @@ impl<E: RaftRuntime> Replica<E> {
             let message = format!("channel '{name}' has no index of keys");
             return Err(Rejection::new(Code::BadRequest, message).hint(hint));
         }
-        let state = self.keys().state.lock();
+        let state = self.index.state.lock();
         let behind = state.behind(channel);
         if behind <= limits::UNINDEXED_EVENTS_MAX {
             return Ok(());
@@ -166,13 +163,14 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     fn begin_lookup<'a>(&self, channel: ChannelId, key: &'a str) -> Lookup<'a> {
-        let state = self.keys().state.lock();
+        let state = self.index.state.lock();
         let mark = state.marks.get(&channel).copied().unwrap_or(0);
         Lookup { channel, key, mark, generation: state.generation }
     }
 
-    /// The first or the last entries of the key's hash, in a range below the mark. An ascending list is full
-    /// unless it is the last.
+    /// Up to `max` sequences that the index has for the key's hash, from one end of a range below the mark.
+    /// In ascending order, fewer than `max` mean that the range has no more. In descending order only an empty
+    /// list means that, because buffered entries are returned without the stored ones.
     async fn candidates(
         &self,
         lookup: &Lookup<'_>,
@@ -181,7 +179,8 @@ impl<E: RaftRuntime> Replica<E> {
         max: usize,
     ) -> Result<Vec<Seq>, Rejection> {
         let Lookup { channel, generation, .. } = *lookup;
-        let first = self.read(|machine| find(machine, channel).map(Channel::first_retained))?;
+        let first =
+            self.source.read(|machine| find(machine, channel).map(Channel::first_retained))?;
         let range = range.start.max(first)..range.end;
         if range.is_empty() {
             return Ok(Vec::new());
@@ -189,9 +188,9 @@ impl<E: RaftRuntime> Replica<E> {
         let query = Query { channel, key: OrderKey::of(lookup.key), range, is_descending, max };
         let withdrawn = || not_ready("has just begun again", 0);
         // The buffer comes first, because its entries move into the store.
-        let mut found = self.keys().state.lock().buffer.find(&query);
+        let mut found = self.index.state.lock().buffer.find(&query);
         if !is_descending || found.is_empty() {
-            let stored = self.in_key_store(generation, move |store| store.find(&query)).await;
+            let stored = self.in_store(generation, move |store| store.find(&query)).await;
             found.extend(stored.ok_or_else(withdrawn)?);
         }
         if !is_descending {
@@ -199,7 +198,7 @@ impl<E: RaftRuntime> Replica<E> {
             found.dedup();
             found.truncate(max);
         }
-        if self.keys().state.lock().generation != generation {
+        if self.index.state.lock().generation != generation {
             return Err(withdrawn());
         }
         Ok(found)
@@ -215,20 +214,20 @@ impl<E: RaftRuntime> Replica<E> {
         let channel = lookup.channel;
         let mut found = KeyEvents::default();
         let Some(&first) = candidates.first() else { return Ok(found) };
-        let (is_sealed, erased) = self.read(|machine| {
+        let (is_sealed, erased) = self.source.read(|machine| {
             find(machine, channel).map(|channel| (channel.is_sealed(first), channel.erased()))
         })?;
-        let page = if is_sealed { self.read_page(channel, first).await? } else { None };
-        let records = page.as_ref().map(|(_, records)| records);
-        let (slots, taken) = self.read(|machine| {
+        let page = if is_sealed { self.source.read_page(channel, first).await? } else { None };
+        let records = page.as_ref();
+        let (slots, taken) = self.source.read(|machine| {
             find(machine, channel).map(|channel| slots_of(channel, records, candidates, max))
         })?;
         let keys = Vec::from_iter(slots.iter().map(|(_, slot)| slot.key()));
         let cached: Option<Vec<_>> =
-            keys.iter().map(|key| self.cached_payload(*key).map(Ok)).collect();
+            keys.iter().map(|key| self.source.cached_payload(*key).map(Ok)).collect();
         let payloads = match cached {
             Some(payloads) => payloads,
-            None => self.payloads(keys).await,
+            None => self.source.payloads(keys).await,
         };
         for ((seq, slot), payload) in slots.into_iter().zip(payloads) {
             match payload {
@@ -238,12 +237,12 @@ impl<E: RaftRuntime> Replica<E> {
                     found.events.push((seq, slot, payload));
                 }
                 Ok(_) => {}
-                Err(why) => found.unreadable.push((seq, why.to_string())),
+                Err(why) => found.unreadable.push((seq, why)),
             }
         }
         if !found.unreadable.is_empty() {
             // An event that was dropped or erased meanwhile is not damaged. The caller then comes again.
-            let has_changed = self.read(|machine| {
+            let has_changed = self.source.read(|machine| {
                 let is_gone = |channel: &Channel| {
                     found.unreadable.iter().any(|(seq, _)| !channel.retains(*seq))
                 };
