@@ -77,7 +77,13 @@ async fn the_last_node_of_a_lost_cluster_begins_a_new_one() {
     assert_eq!(recovered["known"], dry["known"]);
     assert_eq!(recovered["findings"], serde_json::json!([]), "{recovered:#}");
     let kept = Path::new(recovered["kept"].as_str().expect("where the old directory is"));
-    assert_eq!(files(kept).len(), before.len(), "the old directory is kept");
+    // The lock and the ballast hold no data, and stay for the new node.
+    let old_files =
+        before.iter().filter(|(path, _)| !path.ends_with("LOCK") && !path.ends_with("ballast"));
+    let moved = |(path, bytes): &(std::path::PathBuf, u64)| {
+        (kept.join(path.strip_prefix(&survivor).unwrap()), *bytes)
+    };
+    assert_eq!(files(kept), Vec::from_iter(old_files.map(moved)), "the old files are kept");
 
     cluster.local.nodes[0].restart().await.expect("start the new incarnation");
     let ready = cluster.local.nodes[0].ready.clone();
@@ -144,9 +150,8 @@ async fn recovering_twice_is_recovering_once_more() {
     let name = dir.display().to_string();
     let first = cluster.lines(&["recover", &name, "--yes-data-may-be-lost"]).await.remove(0);
     // What an attempt left that was killed on its way.
-    let leftover = dir.with_file_name("node1.preparing");
+    let leftover = dir.join("new-data.writing");
     std::fs::create_dir_all(leftover.join("events")).expect("mkdir");
-    std::fs::write(leftover.join("UNFINISHED"), b"").expect("write");
     let second = cluster.lines(&["recover", &name, "--yes-data-may-be-lost"]).await.remove(0);
     assert!(!leftover.exists(), "the leftover is removed");
     assert_eq!(second["from"]["cluster_id"], first["cluster_id"]);

@@ -81,7 +81,7 @@ pub struct Restore {
 
 #[derive(Debug, Args)]
 pub struct Recover {
-    /// Data directory of the stopped node. Its contents are kept unchanged in DIR.before-N, or in
+    /// Data directory of the stopped node. Its old files are kept unchanged in DIR.before-N, or in
     /// DIR/before-N if DIR is a mount point or its parent is not writable.
     pub dir: PathBuf,
     /// Write the new data directory here instead of replacing DIR.

@@ -198,7 +198,7 @@ fn outcome(recovery: &Recovery, is_copy: bool) -> String {
         return "nothing was written: this was a dry run".into();
     };
     let kept = recovery.kept.as_ref();
-    let kept = kept.map(|kept| format!("\nThe old directory is now {}.", kept.display()));
+    let kept = kept.map(|kept| format!("\nThe old files are in {}.", kept.display()));
     let others = if is_copy {
         "Do not start copies of the other members."
     } else {

@@ -96,7 +96,6 @@ async fn restore_and_recover_need_nothing_but_the_volume() {
                 nothing_lost(&[&first[..], &later].concat(), &deliveries);
                 cluster.local.nodes[0].terminate().await.expect("terminate");
             }
-            assert!(!root.join("volume.preparing").exists());
             // So that a user other than root can remove the test's directory.
             Command::new("chmod").args(["-R", "u+rwx"]).arg(&root).status().await.expect("chmod");
         }

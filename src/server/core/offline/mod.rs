@@ -64,12 +64,6 @@ pub enum OfflineError {
     /// The data or the rebuilt state failed a consistency check.
     #[error("{0}; nothing was changed")]
     Unsound(String),
-    /// The directories cannot be exchanged.
-    #[error(
-        "the new directory could not be put in the place of the old one: {error}. Write to \
-         another directory with --into"
-    )]
-    NotReplaced { error: StorageError },
 }
 
 impl From<io::Error> for OfflineError {

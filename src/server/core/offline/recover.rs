@@ -13,8 +13,7 @@ use crate::core::consensus::Member;
 use crate::core::consensus::stored::{RaftVote, entry_id, live_keys};
 use crate::core::machine::{Loss, Machine};
 use crate::core::storage::{
-    Identity, Inspector, NestedStaging, NewDataDir, RegisterLook, StagingDir, StorageError,
-    finish_moving,
+    Identity, Inspector, NestedStaging, NewDataDir, RegisterLook, StorageError, finish_moving,
 };
 use crate::support::env::disk::{Disk, RealDisk};
 use crate::types::{ClusterId, NodeId, SeqRanges, Timestamp};
@@ -135,12 +134,6 @@ pub fn recover_as(
             let recovery = write(&mut inspector, staging.dir())?;
             staging.place()?;
             (recovery, new.as_path(), None)
-        }
-        Destination::InPlace if StagingDir::can_replace(dir) => {
-            let staging = StagingDir::beside(dir)?;
-            let recovery = write(&mut inspector, staging.dir())?;
-            let kept = staging.replace().map_err(|error| OfflineError::NotReplaced { error })?;
-            (recovery, dir, Some(kept))
         }
         Destination::InPlace => {
             let staging = NestedStaging::in_place(dir, &inspector)?;

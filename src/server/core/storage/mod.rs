@@ -41,7 +41,6 @@ mod nested_staging;
 mod open;
 pub mod register;
 mod register_check;
-mod staging_dir;
 #[cfg(test)]
 mod tests;
 
@@ -63,4 +62,3 @@ pub use log::{Done, Entry, HighWaterMark, LogPiece, LogStore, WriterMode};
 pub(crate) use nested_staging::{NestedStaging, finish_moving};
 pub use open::{Opened, Options, Storage, is_in_use, open, open_on, peek};
 pub use register_check::Registers;
-pub use staging_dir::StagingDir;

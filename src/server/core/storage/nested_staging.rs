@@ -1,6 +1,6 @@
-//! New data that is written inside its data directory, and then moved up entry by entry. Unlike a
-//! [`StagingDir`](super::StagingDir), it needs neither a writable parent nor a directory that can be
-//! renamed, so it works in a mount point. The name of the staging directory records the progress:
+//! New data that is written inside its data directory, and then moved up entry by entry. It needs
+//! neither a writable parent nor a directory that can be renamed, so it works in a mount point.
+//! The name of the staging directory records the progress:
 //!
 //! ```text
 //! DIR/new-data.writing      incomplete; the next attempt begins again
@@ -13,16 +13,16 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 use super::ballast::BALLAST;
 use super::clearing::{DAMAGED, LOST_AND_FOUND};
 use super::error::StorageError;
 use super::inspect::Inspector;
+use super::key_index::KEYS_DIR;
 use super::lock::{LOCK, lock_dir};
 use super::open::make_private;
-use super::staging_dir::{give, is_mount_point};
 use crate::support::env::private;
 use crate::support::log::warn;
 
@@ -34,8 +34,18 @@ const BEFORE: &str = "before-";
 /// What a node without data may have noted. None of it is true of the new data.
 const NOTES: [&str; 5] = ["members", "second-cluster", "copy-of-node", "other-cluster", "removed"];
 /// A node's other files. Anything else in the directory is not the node's, and is never moved.
-const DATA: [&str; 9] =
-    ["identity", "vote", "floor", "mark", "log", "events", "committed", "diverged", "CLEARING"];
+const DATA: [&str; 10] = [
+    "identity",
+    "vote",
+    "floor",
+    "mark",
+    "log",
+    "events",
+    KEYS_DIR,
+    "committed",
+    "diverged",
+    "CLEARING",
+];
 /// Entries beside which a directory counts as empty. File servers add `.snapshot` to their volumes.
 const IGNORED: [&str; 7] =
     [LOCK, BALLAST, "ballast.probe", DAMAGED, LOST_AND_FOUND, ".snapshot", WRITING];
@@ -117,13 +127,15 @@ impl NestedStaging {
         finish_locked(&self.target)
     }
 
-    /// Puts the data in the place of the old node's files, and returns where those are now.
+    /// Puts the data in the place of the old node's files, and returns where those are now:
+    /// in `DIR.before-N`, or in `DIR/before-N` if they cannot leave the directory.
     pub fn replace(mut self) -> Result<PathBuf, StorageError> {
         let mut names = (1..u32::MAX).map(|n| format!("{BEFORE}{n}"));
         let kept = names.find(|name| !self.target.join(name).exists()).unwrap_or_default();
         self.commit(Some(&kept))?;
         finish_locked(&self.target)?;
-        Ok(self.target.join(kept))
+        let kept = self.target.join(kept);
+        Ok(move_beside(&self.target, &kept).unwrap_or(kept))
     }
 
     /// Marks the data as complete. `kept` names the directory for the old node's files.
@@ -170,6 +182,38 @@ impl Drop for NestedStaging {
             let _ = fs::remove_dir(&self.target);
         }
     }
+}
+
+/// Moves `kept` out of `dir`, and returns its new path. That fails in a mount point, and under a parent
+/// that is not writable.
+fn move_beside(dir: &Path, kept: &Path) -> Option<PathBuf> {
+    let dir = dir.canonicalize().ok()?;
+    let mut paths = (1..u32::MAX).map(|n| dir.with_added_extension(format!("{BEFORE}{n}")));
+    let beside = paths.find(|path| !path.exists())?;
+    fs::rename(kept, &beside).ok()?;
+    // A power cut before this leaves the files whole, in one of the two places.
+    let _ = sync(beside.parent()?);
+    Some(beside)
+}
+
+/// Whether a file system, or a part of one, is mounted on `dir`.
+fn is_mount_point(dir: &Path) -> bool {
+    let (own, above) = (dir.join("."), dir.join("../."));
+    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+    // A bind mount has the device of its parent. This rename always fails, and Linux checks first
+    // whether it would cross mounts.
+    device(&own) != device(&above)
+        || fs::rename(&own, &above).is_err_and(|e| e.kind() == io::ErrorKind::CrossesDevices)
+}
+
+/// Changes the owner of `path` and of all below it.
+fn give(path: &Path, user: u32, group: u32) -> io::Result<()> {
+    if fs::symlink_metadata(path)?.is_dir() {
+        for entry in fs::read_dir(path)? {
+            give(&entry?.path(), user, group)?;
+        }
+    }
+    lchown(path, Some(user), Some(group))
 }
 
 /// Whether `name` is a directory with the files of a replaced node.
@@ -335,6 +379,23 @@ mod tests {
                     break;
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_replaced_node_is_kept_beside_its_directory_with_its_index_of_keys() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = home.path().canonicalize().unwrap().join("node.d");
+        write_node(&dir, 1);
+        for (cluster, name) in [(1, "node.d.before-1"), (2, "node.d.before-2")] {
+            fs::create_dir(dir.join(KEYS_DIR)).unwrap();
+            let old = Inspector::open(&dir).unwrap();
+            let staging = NestedStaging::in_place(&dir, &old).unwrap();
+            write_node(staging.dir(), cluster + 1);
+            let kept = staging.replace().unwrap();
+            assert_eq!(kept, dir.with_file_name(name));
+            assert_eq!((cluster_in(&kept), cluster_in(&dir)), (cluster, cluster + 1));
+            assert!(kept.join(KEYS_DIR).exists() && !dir.join(KEYS_DIR).exists());
         }
     }
 
