@@ -11,6 +11,8 @@
 
 pub mod client;
 pub mod runtime;
+#[cfg(feature = "tls")]
+mod text;
 pub mod transport;
 #[doc(hidden)]
 pub mod unstable;

@@ -24,6 +24,11 @@ pub mod rpc {
 }
 
 #[cfg(feature = "tls")]
+pub mod text {
+    pub use crate::text::{NotText, decode};
+}
+
+#[cfg(feature = "tls")]
 pub mod tls {
     pub use crate::transport::tls::*;
 }

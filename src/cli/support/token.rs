@@ -5,6 +5,8 @@ use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::path::Path;
 
+use aqueduct_client::unstable::text;
+
 use super::exit::Failure;
 use super::output::escape;
 use crate::types::TokenDigest;
@@ -32,16 +34,17 @@ pub fn read(path: &Path) -> Result<String, Failure> {
         let path = path.display().to_string();
         eprintln!("note: the token file {} is empty", escape(&path));
     }
-    Ok(token.into())
+    Ok(token)
 }
 
-fn parse(bytes: &[u8]) -> Result<&str, &'static str> {
-    let text = std::str::from_utf8(bytes).map_err(|_| "is not UTF-8 text")?;
-    match text.trim_start_matches('\u{feff}').trim() {
-        token if token.len() > TOKEN_BYTES_MAX || bytes.len() > FILE_BYTES_MAX => {
-            Err("is too long for a token")
-        }
-        token => Ok(token),
+fn parse(bytes: &[u8]) -> Result<String, &'static str> {
+    const TOO_LONG: &str = "is too long for a token";
+    if bytes.len() > FILE_BYTES_MAX {
+        return Err(TOO_LONG);
+    }
+    match text::decode(bytes).map_err(|_| "is not UTF-8 text")?.trim() {
+        token if token.len() > TOKEN_BYTES_MAX => Err(TOO_LONG),
+        token => Ok(token.into()),
     }
 }
 
@@ -66,11 +69,12 @@ mod tests {
     #[test]
     fn a_token_is_read_as_editors_save_it() {
         for text in ["s3cret", "s3cret\n", "s3cret\r\n", "\u{feff}s3cret\r\n\r\n", " s3cret "] {
-            assert_eq!(parse(text.as_bytes()), Ok("s3cret"), "{text:?}");
+            assert_eq!(parse(text.as_bytes()), Ok("s3cret".into()), "{text:?}");
         }
+        assert_eq!(parse(b"\xff\xfes\x003\0\r\0\n\0"), Ok("s3".into()));
         let long = "x".repeat(TOKEN_BYTES_MAX + 1);
         for (bytes, fault) in [
-            (&b"\xff\xfes\x003\x00"[..], "is not UTF-8 text"),
+            (&b"s\x003\x00"[..], "is not UTF-8 text"),
             (long.as_bytes(), "is too long for a token"),
         ] {
             assert_eq!(parse(bytes), Err(fault), "{bytes:?}");

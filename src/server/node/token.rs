@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
+use aqueduct_client::unstable::text;
 use subtle::ConstantTimeEq;
 use thiserror::Error;
 
@@ -107,7 +108,8 @@ fn equal(token: &str, presented: &str) -> bool {
     unmarked(token).ct_eq(unmarked(presented)).into()
 }
 
-/// A token without the byte order mark that some editors save. Clients send it or not, by release.
+/// A token without the byte order mark that some editors save. A program that reads its token
+/// from such a file may send the mark along.
 fn unmarked(token: &str) -> &[u8] {
     token.strip_prefix('\u{feff}').map_or(token, str::trim_start).as_bytes()
 }
@@ -115,7 +117,7 @@ fn unmarked(token: &str) -> &[u8] {
 /// The text of a token file without surrounding white space.
 pub fn read(path: &Path) -> Result<String, SecretError> {
     let text = secret_files::read(path)
-        .and_then(|bytes| io::read_to_string(bytes.as_slice()))
+        .and_then(|bytes| Ok(text::decode(&bytes)?.into_owned()))
         .map_err(|source| SecretError::Unreadable { path: path.into(), source })?;
     let text = text.trim();
     if unmarked(text).is_empty() {
@@ -202,7 +204,9 @@ mod tests {
         };
         assert_eq!(of(" secret\n").unwrap().text(), "secret");
         let marked = of("\u{feff}secret\r\n").unwrap();
-        assert!(marked.admits("secret") && marked.admits(marked.text()));
+        assert!(marked.text() == "secret" && marked.admits("\u{feff}secret"));
+        std::fs::write(&path, b"\xff\xfes\x003\0\r\0\n\0").unwrap();
+        assert_eq!(read(&path).unwrap(), "s3");
         assert!(matches!(of("\n"), Err(SecretError::Empty { .. })));
         assert!(matches!(of(&"x".repeat(2000)), Err(SecretError::TooLong { .. })));
         assert!(matches!(Secret::of(Some(dir.path()), None), Err(SecretError::Unreadable { .. })));

@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use aqueduct_client::unstable::text::{self, NotText};
+
 use crate::support::exit::Failure;
 use crate::support::output;
 use crate::types::limits::DEFINITIONS_BYTES_MAX;
@@ -62,16 +64,11 @@ impl Source {
             return Err(Failure::usage(format!("{name} is larger than {}", output::bytes(max)))
                 .hint("split it into several files, such as one for each team"));
         }
-        let (text, is_whole) = decode(&bytes);
+        let text = text::decode(&bytes)
+            .map_err(|error| Failure::usage(format!("{name}: {error}")).hint(NotText::HINT))?;
         // Files that were joined have a byte order mark each.
         let text = text.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{feff}", "\n");
-        let text = text.trim_start_matches('\u{feff}').to_string();
-        let source = Source { name, text, directory: PathBuf::new() };
-        if is_whole {
-            return Ok(source);
-        }
-        let message = "this is neither UTF-8 nor UTF-16 text";
-        Err(source.failure(Fault::new(Some(source.text.len()), message, "save the file as UTF-8")))
+        Ok(Source { name, text, directory: PathBuf::new() })
     }
 
     pub fn failure(&self, fault: Fault) -> Failure {
@@ -104,20 +101,4 @@ impl Source {
         (!is_secret && line.len() <= QUOTED_BYTES_MAX)
             .then(|| format!("{line}\n{}^", " ".repeat(before[start..].chars().count())))
     }
-}
-
-/// The text up to the first invalid byte, and whether that is all of it.
-fn decode(bytes: &[u8]) -> (String, bool) {
-    let unit: fn([u8; 2]) -> u16 = match bytes {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => u16::from_be_bytes,
-        _ => {
-            let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-            return (valid.into(), valid.len() == bytes.len());
-        }
-    };
-    let units = bytes.as_chunks::<2>().0.iter().copied().map(unit);
-    let text: String = char::decode_utf16(units).map_while(Result::ok).collect();
-    let is_whole = text.encode_utf16().count() * 2 == bytes.len();
-    (text, is_whole)
 }

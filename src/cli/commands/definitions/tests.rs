@@ -64,11 +64,10 @@ fn each_case_gives_its_diff_or_its_error() {
 #[test]
 fn an_export_reads_back_the_same_however_it_is_saved() {
     let windows = format!("\u{feff}{}", EVERYTHING.replace('\n', "\r\n"));
-    let forms: [Vec<u8>; 7] = [
+    let forms: [Vec<u8>; 6] = [
         EVERYTHING.into(),
         EVERYTHING.replace('\n', "\r").into(),
         EVERYTHING.replace('\n', " \n\t").trim_end().into(),
-        EVERYTHING.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         windows.into(),
@@ -85,6 +84,9 @@ fn endless_input_and_other_encodings_are_refused() {
     let mut latin: &[u8] = b"[channels.a]\nlabels.owner = 'Zo\xeb'";
     let refused = Source::of(Path::new("file"), &mut latin).err().unwrap();
     assert!(refused.message.contains("line 2"), "{refused:?}");
+    let unmarked = Vec::from_iter(EVERYTHING.encode_utf16().flat_map(u16::to_le_bytes));
+    let refused = Source::of(Path::new("file"), &mut &unmarked[..]).err().unwrap();
+    assert!(refused.message.contains("byte order mark"), "{refused:?}");
 }
 
 /// Any properties of a level, with values in their domains.

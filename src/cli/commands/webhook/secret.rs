@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use aqueduct_client::unstable::text::{self, NotText};
 use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
@@ -27,7 +28,10 @@ pub fn read(path: &Path) -> Result<WebhookSecret, Failure> {
             .hint("save the secret to a file, and give that file's name"),
         false => Failure::unreadable(path, &error),
     })?;
-    String::from_utf8_lossy(&bytes).parse().map_err(|error| {
+    let text = text::decode(&bytes).map_err(|error| {
+        Failure::usage(format!("{}: {error}", path.display())).hint(NotText::HINT)
+    })?;
+    text.parse().map_err(|error| {
         Failure::usage(format!("{}: {error}", path.display())).hint(
             "the file must contain only the secret, as UTF-8 text; `echo whsec_$(openssl rand \
              -base64 32)` makes one",

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use aqueduct_client::unstable::text;
 use strsim::levenshtein;
 use thiserror::Error;
 use toml::{Table, Value};
@@ -130,7 +131,8 @@ impl Layers {
     }
 
     fn add_file(&mut self, path: &Path) -> Result<(), ConfigError> {
-        let text = std::fs::read_to_string(path)
+        let text = std::fs::read(path)
+            .and_then(|bytes| Ok(text::decode(&bytes)?.into_owned()))
             .map_err(|source| ConfigError::Unreadable { path: path.into(), source })?;
         let table: Table = toml::from_str(&text).map_err(|e| ConfigError::Syntax {
             path: path.into(),
