@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use rustls::pki_types::pem::{PemObject, SectionKind};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
+use crate::text;
 use crate::transport::TlsError;
 
 /// The largest PEM file that is read. A system's whole CA bundle has about 250 KiB.
@@ -17,8 +17,8 @@ pub const PEM_BYTES_MAX: usize = 4 << 20;
 pub struct Pem {
     /// Names the file in errors.
     source: String,
-    /// The label and the body of each section.
-    sections: Vec<(String, String)>,
+    /// The kind and the DER of each section, except for kinds that rustls does not know.
+    sections: Vec<(SectionKind, Vec<u8>)>,
 }
 
 impl Pem {
@@ -43,28 +43,28 @@ impl Pem {
             let problem = format!("is larger than {} MiB", PEM_BYTES_MAX >> 20);
             return Err(pem.error(&problem, "name a PEM file"));
         }
-        // Without its zero bytes, the UTF-16 that some Windows tools write is ASCII.
-        let text = String::from_utf8_lossy(bytes).replace('\0', "");
-        for section in text.split("-----BEGIN ").skip(1) {
-            let parts = section.split_once("-----").and_then(|(label, rest)| {
-                Some((label.to_string(), rest.split_once("-----END ")?.0.to_string()))
-            });
-            let incomplete = || pem.error("has a BEGIN line without an END line", COPY_AGAIN);
-            let parts = parts.ok_or_else(incomplete)?;
-            pem.sections.push(parts);
+        if bytes.is_empty() {
+            return Err(pem.error("is empty", COPY_AGAIN));
         }
-        match bytes {
-            _ if !pem.sections.is_empty() => Ok(pem),
-            [] => Err(pem.error("is empty", COPY_AGAIN)),
-            [0x30, length, ..] if *length >= 0x80 || text.contains('\u{2}') => Err(pem.error(
-                "is binary (DER or PKCS#12), not PEM",
-                "convert it with `openssl x509 -inform der` (a certificate), `openssl pkey -inform \
-                 der` (a key) or `openssl pkcs12 -nodes`",
-            )),
-            _ => {
-                Err(pem.error("is not PEM", "name a file with a line that starts with -----BEGIN"))
-            }
+        // The text around the sections need not be valid.
+        let (text, _) = text::decode_lossy(bytes);
+        if text.contains('\0') || !text.contains(BEGIN) {
+            return Err(pem.error("is not PEM", CONVERT));
         }
+        if text.matches(BEGIN).count() > text.matches(END).count() {
+            return Err(pem.error("has a BEGIN line without an END line", COPY_AGAIN));
+        }
+        // The parser passes over a boundary that does not have a line to itself, as in files that
+        // were joined, indented or pasted.
+        let lines = text.replace(BEGIN, &format!("\n{BEGIN}")).replace(END, &format!("\n{END}"));
+        let lines = lines.replace("----- ", "-----\n");
+        let sections = PemObject::pem_slice_iter(lines.as_bytes()).collect::<Result<_, _>>();
+        // The parser's own error could quote a part of a key.
+        pem.sections = sections.map_err(|_| {
+            let problem = "is damaged or encrypted: a section is not base64 between BEGIN and END";
+            pem.error(problem, &format!("{COPY_AGAIN}, or {DECRYPT}"))
+        })?;
+        Ok(pem)
     }
 
     /// How errors name the file.
@@ -79,14 +79,12 @@ impl Pem {
 
     /// All certificates, in the file's order. There is at least one.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-        let bodies = self.sections.iter().filter(|(label, _)| label == "CERTIFICATE");
-        let all = bodies.map(|(_, body)| self.decode(body).map(CertificateDer::from));
-        let all = all.collect::<Result<Vec<_>, _>>()?;
+        let all: Vec<CertificateDer<'static>> = self.all().collect();
         if !all.is_empty() {
             Ok(all)
-        } else if self.has("PRIVATE KEY") {
+        } else if self.all::<PrivateKeyDer<'_>>().next().is_some() {
             Err(self.error("holds a private key and no certificate", SWAPPED))
-        } else if self.has("CERTIFICATE REQUEST") {
+        } else if self.has(SectionKind::Csr) {
             let hint = "have a CA sign the request, and name the certificate that it returns";
             Err(self.error("holds a certificate request, not a certificate", hint))
         } else {
@@ -96,39 +94,32 @@ impl Pem {
 
     /// The first private key: PKCS#8, PKCS#1 or SEC1.
     pub fn key(&self) -> Result<PrivateKeyDer<'static>, TlsError> {
-        let found = self.sections.iter().find(|(label, _)| label.ends_with("PRIVATE KEY"));
-        let Some((label, body)) = found else {
-            return Err(match self.has("CERTIFICATE") {
-                true => self.error("holds a certificate and no private key", SWAPPED),
-                false => self.error("holds no private key", "name the certificate's private key"),
-            });
-        };
-        if label.starts_with("ENCRYPTED") || body.contains("Proc-Type:") {
-            let hint = "remove the passphrase with `openssl pkey -in FILE -out NEW`, and let only \
-                        the node's user read the new file";
-            return Err(self.error("holds an encrypted key", hint));
-        }
-        match label.as_str() {
-            "PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs8(self.decode(body)?.into())),
-            "RSA PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs1(self.decode(body)?.into())),
-            "EC PRIVATE KEY" => Ok(PrivateKeyDer::Sec1(self.decode(body)?.into())),
-            _ => Err(self.error(
-                "holds a key in a format that is not supported",
-                "use a PKCS#8, PKCS#1 or SEC1 key, as `openssl genpkey` makes",
-            )),
-        }
+        self.all().next().ok_or_else(|| {
+            let hint = match self.has(SectionKind::Certificate) {
+                true => SWAPPED,
+                false => "name a PKCS#8, PKCS#1 or SEC1 key, as `openssl genpkey` makes",
+            };
+            let problem = "holds no private key, or only an encrypted one";
+            self.error(problem, &format!("{hint}, or {DECRYPT}"))
+        })
     }
 
-    fn has(&self, label_end: &str) -> bool {
-        self.sections.iter().any(|(label, _)| label.ends_with(label_end))
+    fn all<T: PemObject>(&self) -> impl Iterator<Item = T> {
+        self.sections.iter().filter_map(|(kind, der)| T::from_pem(*kind, der.clone()))
     }
 
-    fn decode(&self, body: &str) -> Result<Vec<u8>, TlsError> {
-        // The decoder's own error would quote a character of a key.
-        let decoded = STANDARD.decode(body.split_whitespace().collect::<String>());
-        decoded.map_err(|_| self.error("is damaged: a section is not valid base64", COPY_AGAIN))
+    fn has(&self, wanted: SectionKind) -> bool {
+        self.sections.iter().any(|(kind, _)| *kind == wanted)
     }
 }
 
+const BEGIN: &str = "-----BEGIN ";
+const END: &str = "-----END ";
+
+const CONVERT: &str = "name a UTF-8 file with a line that starts with -----BEGIN. Convert DER with \
+                       `openssl x509 -inform der` (a certificate) or `openssl pkey -inform der` (a \
+                       key), and PKCS#12 with `openssl pkcs12 -nodes`";
 const COPY_AGAIN: &str = "copy the file again from where it was made";
+const DECRYPT: &str = "remove a passphrase with `openssl pkey -in FILE -out NEW`, and let only the \
+                       node's user read the new file";
 const SWAPPED: &str = "check whether the certificate and the key are swapped";
