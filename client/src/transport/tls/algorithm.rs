@@ -1,15 +1,12 @@
 //! The names of the algorithms in certificates, for errors about those that are not supported.
 
-use super::certificate::{Der, OID};
-
-const EC_KEY: &str = "1.2.840.10045.2.1";
-pub(super) const RSA: &str = "RSA";
-/// The most bytes of an unknown identifier that an error shows.
-const OID_BYTES_SHOWN: usize = 24;
+use x509_parser::asn1_rs::{Any, FromDer, Oid};
+use x509_parser::oid_registry::OID_KEY_TYPE_EC_PUBLIC_KEY;
+use x509_parser::x509::AlgorithmIdentifier;
 
 /// Names by object identifier. One that ends in a dot stands for all below it.
 const NAMES: &[(&str, &str)] = &[
-    ("1.2.840.113549.1.1.1", RSA),
+    ("1.2.840.113549.1.1.1", "RSA"),
     ("1.2.840.113549.1.1.4", "RSA with MD5"),
     ("1.2.840.113549.1.1.5", "RSA with SHA-1"),
     ("1.2.840.113549.1.1.10", "RSA-PSS"),
@@ -35,30 +32,31 @@ const NAMES: &[(&str, &str)] = &[
     ("1.2.156.10197.1.", "SM2"),
 ];
 
-/// Names the contents of an `AlgorithmIdentifier`, of a key or of a signature.
-pub(super) fn name(identifier: &[u8]) -> String {
-    let mut fields = Der(identifier);
-    let Some(id) = fields.enter(OID).map(dotted) else { return "a malformed algorithm".into() };
-    match (id == EC_KEY, fields.enter(OID)) {
-        (true, Some(curve)) => format!("ECDSA {}", known(&dotted(curve))),
-        (true, None) => "ECDSA with explicit curve parameters".into(),
-        (false, _) => known(&id),
+/// Reads an `AlgorithmIdentifier` as rustls gives it, which is without the header of its sequence.
+pub(super) fn parse(contents: &[u8]) -> Option<AlgorithmIdentifier<'_>> {
+    let (rest, id) = Oid::from_der(contents).ok()?;
+    Some(AlgorithmIdentifier::new(id, Any::from_der(rest).ok().map(|(_, parameters)| parameters)))
+}
+
+/// Names an algorithm that rustls gives, of a key or of a signature.
+pub(super) fn name(contents: &[u8]) -> String {
+    parse(contents).map_or_else(|| "a malformed algorithm".into(), |parsed| name_of(&parsed))
+}
+
+pub(super) fn name_of(identifier: &AlgorithmIdentifier<'_>) -> String {
+    if identifier.algorithm != OID_KEY_TYPE_EC_PUBLIC_KEY {
+        return known(&identifier.algorithm);
+    }
+    match identifier.parameters.as_ref().and_then(|curve| curve.as_oid().ok()) {
+        Some(curve) => format!("ECDSA {}", known(&curve)),
+        None => "ECDSA with explicit curve parameters".into(),
     }
 }
 
-fn known(id: &str) -> String {
+fn known(id: &Oid<'_>) -> String {
+    let id = id.to_id_string();
     let covers = |listed: &str| listed == id || listed.ends_with('.') && id.starts_with(listed);
     let found = NAMES.iter().find(|(listed, _)| covers(listed));
-    found.map_or_else(|| format!("OID {id}"), |(_, name)| name.to_string())
-}
-
-/// An object identifier as people write it. Each number is in base 128, and the first holds two.
-fn dotted(oid: Der<'_>) -> String {
-    let shown = &oid.0[..oid.0.len().min(OID_BYTES_SHOWN)];
-    let numbers = shown.split_inclusive(|byte| *byte < 0x80).enumerate().map(|(at, digits)| {
-        let number = digits.iter().fold(0, |sum, digit| sum << 7 | u64::from(digit & 0x7f));
-        let top = (number / 40).min(2);
-        if at == 0 { format!("{top}.{}", number - 40 * top) } else { format!(".{number}") }
-    });
-    numbers.collect()
+    // A peer's certificate can have an identifier of any length.
+    found.map_or_else(|| format!("OID {id:.64}"), |(_, name)| name.to_string())
 }
