@@ -5,7 +5,9 @@ pub use aqueduct_client::unstable as client;
 
 pub use crate::core::{filter, intake, offline};
 pub use crate::operations::agent;
-pub use crate::support::{actions, env, event_times, planted, qos_warnings, reports, version};
+pub use crate::support::{
+    actions, env, event_times, http_client, planted, qos_warnings, reports, version,
+};
 
 pub mod access {
     pub use crate::core::access::{is_recorded, new_webhook_secret};

@@ -231,7 +231,8 @@ async fn a_bridge_dials_through_an_http_proxy_and_keeps_its_password_secret() {
     let proxy = tokio::spawn(serve_as_http_proxy(listener, hub.servers()));
     add(&site, "forbidden.invalid", &["--export", "default"]).await;
     site.lines(&["pub", "default", "hello"]).await;
-    let refused = |b: &Value| b["last_error"].as_str().is_some_and(|why| why.contains("403"));
+    let refused =
+        |b: &Value| b["last_error"].as_str().is_some_and(|why| why.contains("must allow CONNECT"));
     let bridge = until_bridge(&site, "the proxy refuses", refused).await;
     site.lines(&["bridge", "set", "hq", "--to", "hub.invalid"]).await;
     until_accepted(&hub, 1).await;

@@ -1,27 +1,30 @@
 //! `health`: asks the local node for `/livez` or `/readyz`. It finds the port in the node's own settings.
 
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Result, anyhow};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::{Request, Version};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::node::environment;
 use crate::args::{Common, Health};
 use crate::node::config::load_settings;
+use crate::server::http_client::{self, Socket};
 use crate::server::tls::TlsMode;
 use crate::support::exit::{Exit, Failure};
 use crate::support::output;
-use crate::transport::ByteStream;
 use aqueduct_client::unstable::tls::{Verifier, provider};
 
 /// The longest answer that is read.
-const ANSWER_BYTES_MAX: u64 = 16 << 10;
+const ANSWER_BYTES_MAX: usize = 16 << 10;
 
 /// Exits with 0 if the node passes, and with 1 otherwise: Docker reserves other codes.
 pub async fn run(common: &Common, flags: &Health) -> Result<Exit, Failure> {
@@ -76,28 +79,34 @@ fn local(listen: &str) -> String {
 
 /// The status and the text of an answer.
 async fn get(address: &str, path: &str, with_tls: bool) -> Result<(u16, String)> {
+    let address = address.to_string();
+    let client = http_client::client(move |_| connect(address.clone(), with_tls));
+    // This version needs no `Host` header.
+    let request = Request::get(format!("http://localhost{path}")).version(Version::HTTP_10);
+    let answer = client.request(request.body(Empty::<Bytes>::new())?).await;
+    let answer = answer.map_err(|error| match http_client::cause(&error) {
+        cause if error.is_connect() => anyhow!(cause),
+        cause => anyhow!("the answer is not HTTP ({cause}); give the node's `http` address"),
+    })?;
+    let status = answer.status().as_u16();
+    let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
+    let body = body.map_err(|error| anyhow!(error))?.to_bytes();
+    Ok((status, String::from_utf8_lossy(&body).trim().into()))
+}
+
+async fn connect(address: String, with_tls: bool) -> io::Result<Box<dyn Socket>> {
     let socket = TcpStream::connect(address).await?;
-    let mut stream: Box<dyn ByteStream> = if with_tls {
-        // Takes any certificate, as Kubernetes' own probes do. The request carries no secret, the
-        // certificate rarely names the loopback address, and a restart would not renew an expired one.
-        let config = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()?
-            .dangerous()
-            .with_custom_certificate_verifier(Verifier::new(|_| Ok(())))
-            .with_no_client_auth();
-        let name = ServerName::from(socket.peer_addr()?.ip());
-        Box::new(tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket).await?)
-    } else {
-        Box::new(socket)
-    };
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
-    stream.flush().await?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
-    let answer = String::from_utf8_lossy(&answer);
-    let parsed = answer.strip_prefix("HTTP/").and_then(|answer| {
-        let status = answer.split(' ').nth(1)?.parse().ok()?;
-        Some((status, answer.split_once("\r\n\r\n")?.1.trim().to_string()))
-    });
-    parsed.context("the answer is not HTTP; give the node's `http` address")
+    if !with_tls {
+        return Ok(Box::new(socket));
+    }
+    // Takes any certificate, as Kubernetes' own probes do. The request carries no secret, the
+    // certificate rarely names the loopback address, and a restart would not renew an expired one.
+    let config = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
+        .dangerous()
+        .with_custom_certificate_verifier(Verifier::new(|_| Ok(())))
+        .with_no_client_auth();
+    let name = ServerName::from(socket.peer_addr()?.ip());
+    Ok(Box::new(tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket).await?))
 }

@@ -4,6 +4,7 @@ pub mod actions;
 pub mod env;
 pub(crate) mod event_content;
 pub mod event_times;
+pub mod http_client;
 pub mod log;
 pub mod metrics;
 pub mod qos_warnings;

@@ -4,19 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::Empty;
-use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, CONNECTION, HOST, USER_AGENT};
 use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
+use crate::support::http_client;
 use crate::transport::{Net, Network, TcpNet, TlsError};
 use crate::types::WebhookUrl;
 
 /// The time limit of one check.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(2);
-/// The limit on the head of an answer. Its body is not read.
-const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// How a service is checked.
 pub enum Check {
@@ -45,17 +42,7 @@ impl Check {
 }
 
 async fn get(url: &WebhookUrl, network: &Network) -> Result<StatusCode, String> {
-    let scheme = if url.is_https() { "tls" } else { "tcp" };
-    let (host, port) = (url.host(), url.port());
-    let addr = match host.contains(':') {
-        true => format!("{scheme}://[{host}]:{port}"),
-        false => format!("{scheme}://{host}:{port}"),
-    };
-    // The hint of a TLS error is about nodes.
-    let failed = |error| TlsError::of(&error).map_or(error.to_string(), |tls| tls.message.clone());
-    let stream = network.dial(&addr).await.map_err(failed)?;
-
-    let mut request = Request::get(url.path_and_query())
+    let mut request = Request::get(url.origin() + url.path_and_query())
         .header(HOST, url.authority())
         .header(USER_AGENT, concat!("aqueduct-agent/", env!("CARGO_PKG_VERSION")))
         .header(CONNECTION, "close");
@@ -63,13 +50,18 @@ async fn get(url: &WebhookUrl, network: &Network) -> Result<StatusCode, String> 
         request = request.header(AUTHORIZATION, credentials);
     }
     let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
-    let invalid = |error| format!("the check gets no valid answer: {error}");
-    let mut builder = http1::Builder::new();
-    let connected = builder.max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = connected.map_err(invalid)?;
+    let network = network.clone();
+    let client = http_client::client(move |url| http_client::dial(network.clone(), url));
     // The connection ends when the answer, with its unread body, is dropped.
-    let status = async move { sender.send_request(request).await.map(|answer| answer.status()) };
-    tokio::join!(status, connection).0.map_err(invalid)
+    client.request(request).await.map(|answer| answer.status()).map_err(|error| {
+        let cause = http_client::cause(&error);
+        match TlsError::of(&cause) {
+            // Its hint is about nodes.
+            Some(tls) => tls.message.clone(),
+            None if error.is_connect() => cause.to_string(),
+            None => format!("the check gets no valid answer: {cause}"),
+        }
+    })
 }
 
 /// The health that follows from a series of checks. It takes two in a row to change it.

@@ -1,15 +1,19 @@
 //! Connections through an HTTP proxy, with the method CONNECT (RFC 9110, section 9.3.6).
 
+use std::error::Error;
 use std::io;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use hyper::Uri;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
 use tokio::net::TcpStream;
+use tower_service::Service;
 
+use crate::support::http_client::{Connector, cause};
 use crate::transport::{Net, TcpNet};
 use crate::types::WebhookUrl;
 
-/// The longest head of a proxy's answer.
-const HEAD_BYTES_MAX: usize = 16 << 10;
+const REFUSED: &str = "it must allow CONNECT to this host and port, and if it needs a password, \
+                       write USER:PASSWORD@ into bridge_http_proxy";
 
 /// The setting `bridge_http_proxy`.
 #[derive(Debug, Clone)]
@@ -40,36 +44,20 @@ impl HttpProxy {
     }
 
     async fn connect(&self, addr: &str) -> io::Result<TcpStream> {
-        // The address may come from the peer, and must not add lines to the request.
-        if !addr.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(io::Error::other("this is no address"));
-        }
-        let host = self.0.host().trim_matches(['[', ']']);
-        let host = if host.contains(':') { format!("[{host}]") } else { host.into() };
-        let mut stream = TcpNet.dial(&format!("{host}:{}", self.0.port())).await?;
-        let credentials =
-            self.0.authorization().map(|value| format!("Proxy-Authorization: {value}\r\n"));
-        let credentials = credentials.unwrap_or_default();
-        let request = format!("CONNECT {addr} HTTP/1.1\r\nHost: {addr}\r\n{credentials}\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        // Byte by byte, so that nothing of the tunnel is read.
-        let mut head = Vec::new();
-        while !(head.ends_with(b"\n\r\n") || head.ends_with(b"\n\n")) {
-            if head.len() == HEAD_BYTES_MAX {
-                return Err(io::Error::other("its answer is not HTTP"));
-            }
-            head.push(stream.read_u8().await?);
-        }
-        let head = String::from_utf8_lossy(&head);
-        let status = head.strip_prefix("HTTP/").and_then(|rest| rest.split_whitespace().nth(1));
-        let why = match status.and_then(|status| status.parse::<u16>().ok()) {
-            Some(200..=299) => return Ok(stream),
-            Some(407) => "it answers 407: write USER:PASSWORD@ into bridge_http_proxy".into(),
-            Some(status) => {
-                format!("it answers {status}: it must allow CONNECT to this host and port")
-            }
-            None => "its answer is not HTTP".into(),
+        let target: Uri = addr.parse().map_err(|_| io::Error::other("this is no address"))?;
+        let dial = |proxy: Uri| async move {
+            let (host, port) = (proxy.host().unwrap_or_default(), proxy.port_u16().unwrap_or(80));
+            TcpNet.dial(&format!("{host}:{port}")).await
         };
-        Err(io::Error::other::<String>(why))
+        let proxy = self.0.origin().parse().map_err(io::Error::other)?;
+        let mut tunnel = Tunnel::new(proxy, Connector::new(dial));
+        if let Some(credentials) = self.0.authorization() {
+            tunnel = tunnel.with_auth(credentials.parse().map_err(io::Error::other)?);
+        }
+        match tunnel.call(target).await {
+            Ok(stream) => Ok(stream.into_inner()),
+            Err(error) if error.source().is_some() => Err(cause(&error)),
+            Err(error) => Err(io::Error::other(format!("{error}; {REFUSED}"))),
+        }
     }
 }
