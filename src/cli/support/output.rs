@@ -95,8 +95,6 @@ pub fn best_effort_note(best_effort: bool) -> &'static str {
 /// Makes untrusted text one line that cannot control a terminal. Control characters, line ends and
 /// bidirectional marks become escapes (`\n`, `\u{1b}`).
 pub fn escape(text: &str) -> Cow<'_, str> {
-    let is_unsafe =
-        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     if !text.contains(is_unsafe) {
         return Cow::Borrowed(text);
     }
@@ -108,6 +106,11 @@ pub fn escape(text: &str) -> Cow<'_, str> {
         }
     }
     Cow::Owned(escaped)
+}
+
+/// Whether a terminal would act on this character, and not just show it.
+pub fn is_unsafe(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Prints a line on stdout. Errors are ignored, since the reader may have closed it (`| head`).

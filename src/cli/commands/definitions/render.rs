@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use toml_writer::{ToTomlValue, TomlKeyBuilder, TomlStringBuilder};
 
 use super::model::{Definition, Definitions, Key, Kind, Settings};
 use super::schedule::Schedule;
@@ -277,27 +278,40 @@ fn scalar(value: &Value) -> String {
 }
 
 fn dotted(table: &str, name: &str) -> String {
-    let is_bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
-    if !name.is_empty() && name.chars().all(is_bare) {
-        format!("{table}.{name}")
-    } else {
-        format!("{table}.{}", quoted(name))
+    match TomlKeyBuilder::new(name).as_unquoted() {
+        Some(_) => format!("{table}.{name}"),
+        None => format!("{table}.{}", quoted(name)),
     }
 }
 
 /// A TOML string on one line, which is safe to print on a terminal.
 pub fn quoted(text: &str) -> String {
-    let is_safe = |text: &str| output::escape(text).len() == text.len();
-    if text.contains(['"', '\\']) && !text.contains('\'') && is_safe(text) {
-        return format!("'{text}'");
-    }
-    let mut out = String::from('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' | '\n' | '\t' => out.extend(c.escape_default()),
-            _ if is_safe(c.encode_utf8(&mut [0; 4])) => out.push(c),
-            _ => out.push_str(&format!("\\u{:04X}", u32::from(c))),
+    let forms = TomlStringBuilder::new(text);
+    let literal = || forms.as_literal().filter(|_| !text.contains(output::is_unsafe));
+    let string = forms.as_basic_pretty().or_else(literal).unwrap_or_else(|| forms.as_basic());
+    // TOML allows some characters that a terminal acts on.
+    let escaped = |c| match output::is_unsafe(c) {
+        true => format!("\\u{:04X}", u32::from(c)),
+        false => c.into(),
+    };
+    string.to_toml_value().chars().map(escaped).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn any_text_reads_back_as_a_key_and_as_a_value_and_is_safe_to_print(
+            text in "[a.'\"\\\\ \t\r\n\u{0}\u{1b}\u{7f}\u{9b}\u{202e}é]{0,6}"
+        ) {
+            let line = format!("{} = {}", dotted("table", &text), quoted(&text));
+            prop_assert!(!line.contains(output::is_unsafe), "{line:?}");
+            let read: toml::Table = line.parse().unwrap();
+            prop_assert_eq!(read["table"][&text].as_str(), Some(&*text));
         }
     }
-    out + "\""
 }
