@@ -18,7 +18,7 @@ pub(super) struct StatusLinearizable {
     open: BTreeMap<u64, String>,
     asks: VecDeque<(u64, Floor)>,
     shown: Floor,
-    /// The channels that may be missing.
+    /// The channels whose removal has begun. A status may lack them, and is judged if it has them.
     removed: Vec<String>,
 }
 
@@ -139,7 +139,8 @@ impl StatusLinearizable {
             return Ok(());
         }
         self.shown.raise(view);
-        floor.channels.retain(|name, _| !self.removed.contains(name));
+        let is_shown = |name: &String| view.channels.iter().any(|channel| channel.name == *name);
+        floor.channels.retain(|name, _| is_shown(name) || !self.removed.contains(name));
         let by = view.answered_by;
         floor.check(view).map_err(|wrong| format!("linearizable status of node {by}: {wrong}"))
     }
@@ -236,6 +237,17 @@ mod tests {
         catches(one(), story.status(view(2, &[now])), "dead_lettered of w went back from 1 to 0");
         let story = three_shown();
         catches(one(), story.status(view(2, &[proxy(1, 1)])), "c ends at 2, and reached 3");
+    }
+
+    #[test]
+    fn a_removal_excuses_only_the_absence_of_its_channel() {
+        let removing = |channel: &str| {
+            story().event(1, 1).event(2, 2).then(What::RemoveChannel { channel: channel.into() })
+        };
+        let empty = || ClusterView { linearizable: true, ..ClusterView::default() };
+        holds(one(), removing("c").status(view(2, &[])).status(empty()));
+        catches(one(), removing("c").status(view(1, &[])), "c ends at 1, and reached 2");
+        catches(one(), removing("other").status(empty()), "channel c is missing");
     }
 
     fn three_shown() -> HistoryBuilder {
