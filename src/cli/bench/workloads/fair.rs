@@ -17,12 +17,14 @@ const SEALED_WITHIN: Duration = Duration::from_secs(120);
 
 pub(super) async fn measure(plan: &Plan<'_>) -> Result<Vec<Comparison>, Failure> {
     let jobs = plan.scaled(2 * EVENTS);
+    // With the first limit all records stay in memory, and with the second most are on disk.
+    let records_max = [2 * jobs, jobs / 2];
     let mut comparisons = Vec::new();
     for (name, keys) in [("fair", 100), ("fair_many", 1000)] {
+        let keys = plan.scaled(keys);
         let mut rates = [Vec::new(), Vec::new()];
         for side in plan.turns() {
-            rates[side]
-                .push(rate(plan, (jobs, plan.scaled(keys)), [2 * jobs, jobs / 2][side]).await?);
+            rates[side].push(rate(plan, jobs, keys, records_max[side]).await?);
         }
         comparisons.push(Comparison::new(
             (name, "events/s", "at least 0.5"),
@@ -34,7 +36,7 @@ pub(super) async fn measure(plan: &Plan<'_>) -> Result<Vec<Comparison>, Failure>
 }
 
 /// Publishes the jobs of one key after another, waits for their sealing, and times a consumer.
-async fn rate(plan: &Plan<'_>, (jobs, keys): (u64, u64), records_max: u64) -> Result<f64, Failure> {
+async fn rate(plan: &Plan<'_>, jobs: u64, keys: u64, records_max: u64) -> Result<f64, Failure> {
     let settings = format!("event_records_max = {records_max}\n");
     let (common, cluster) =
         BenchAccess::default().spawn(plan.common, plan.nodes, &settings).await?;

@@ -182,7 +182,8 @@ fn draw_change(rng: &mut Rng, leader: &Leader) -> Command {
 }
 
 fn draw_state(rng: &mut Rng) -> Leader {
-    // The last two make losses likely that need two properties.
+    // Some changes lose events only if `keep_last` is on or `reject_new_events` is off. The random changes
+    // below would seldom set those, so each is drawn here.
     let mut leader = Leader::new(&[
         (QosKey::MAX_DEAD_LETTER_BYTES, 2000),
         (QosKey::KEEP_LAST, rng.i64(0..=1)),
