@@ -114,5 +114,6 @@ async fn a_round_waits_for_a_follower_that_hangs_for_a_while() {
     let next = progress.next_line().await.unwrap();
     kill_process(follower, Signal::CONT).unwrap();
     let report = ended(&cluster, child.wait_with_output().await.unwrap(), 0).await;
-    assert_eq!(report["lost"], 0, "after {next:?}");
+    assert_eq!(next.as_deref(), Some("waiting until the cluster can spare a node"));
+    assert_eq!((&report["lost"], report["rounds"].as_array().unwrap().len()), (&json!(0), 1));
 }

@@ -48,40 +48,81 @@ async fn work(queue: &Queue) {
     tokio::time::timeout(SOON, worked).await.unwrap().unwrap();
 }
 
-#[tokio::test]
-async fn a_job_has_each_phase_in_turn_and_is_known_without_a_history_after_a_failover() {
-    let mut cluster = cluster(3, &[]).await;
-    let queue = queue(&cluster, "", with_results().channel_qos("history_events", 0)).await;
+/// A queue with results, whose channel keeps no event that has been settled.
+async fn queue_without_history(cluster: &Cluster) -> Queue {
+    let queue = queue(cluster, "", with_results().channel_qos("history_events", 0)).await;
     queue.ensure().await.unwrap();
+    queue
+}
+
+const WORKERS: &str = "/v1/channels/q/proxies/workers";
+
+/// Leases the next job, and returns the token of its delivery.
+async fn pull(http: &Http) -> Value {
+    let pulled = http.json("POST", &format!("{WORKERS}/pull"), json!({"wait_ms": 30_000})).await;
+    pulled.json(200)["deliveries"][0]["token"].clone()
+}
+
+/// Fails a delivery, so that its job waits ten minutes for the next try.
+async fn fail(http: &Http, token: Value, reason: &str) {
+    let nack = json!({"nack": [token], "delay_ms": 600_000, "reason": reason});
+    http.json("POST", &format!("{WORKERS}/settle"), nack).await.json(200);
+}
+
+#[tokio::test]
+async fn a_job_has_each_phase_in_turn() {
+    let cluster = cluster(1, &[]).await;
+    let queue = queue_without_history(&cluster).await;
     run(&cluster, "pub q x --id later --start-time +1h").await;
     assert_eq!(phase(&queue, "later").await, JobPhase::Delayed);
     assert_eq!(queue.cancel("later").await.unwrap(), JobStage::Waiting);
-    let first = queue.enqueue(&job("a", "one")).await.unwrap();
+    queue.enqueue(&job("a", "one")).await.unwrap();
     assert_eq!(phase(&queue, "a").await, JobPhase::Waiting);
 
     let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
-    let proxy = "/v1/channels/q/proxies/workers";
-    let pulled =
-        http.json("POST", &format!("{proxy}/pull"), json!({"wait_ms": 30_000})).await.json(200);
-    let running = http.get(&format!("{proxy}/jobs/status?id=a")).await.json(200);
+    let token = pull(&http).await;
+    let running = http.get(&format!("{WORKERS}/jobs/status?id=a")).await.json(200);
     assert_eq!((&running["phase"], &running["attempts"]), (&json!("running"), &json!(1)));
-    let nack = json!({"nack": [pulled["deliveries"][0]["token"]], "delay_ms": 600_000, "reason": "no\u{1b}[2J"});
-    http.json("POST", &format!("{proxy}/settle"), nack).await.json(200);
-    let shown = both(&cluster.run(&["jobs", "show", "q", "workers", "--id", "a"]).await);
-    assert!(
-        shown.contains("retrying") && shown.contains("next try") && !shown.contains('\u{1b}'),
-        "{shown}"
-    );
+    fail(&http, token, "no").await;
     let waited = queue.result::<String>("a", Duration::from_millis(50)).await;
     assert!(
         matches!(waited, Err(QueueError::Timeout { phase: JobPhase::Retrying, .. })),
         "{waited:?}"
     );
-    assert_eq!(run(&cluster, "jobs show q workers 2").await["id"], "a");
-    let late = cluster.run(&["jobs", "show", "q", "workers", "--id", "a", "--wait", "10ms"]).await;
-    assert_eq!(late.status.code(), Some(3));
     run(&cluster, "jobs retry q workers --all").await;
+    work(&queue).await;
+    assert_eq!(phase(&queue, "a").await, JobPhase::Succeeded);
+}
 
+#[tokio::test]
+async fn jobs_show_names_the_next_try_and_escapes_the_reason() {
+    let cluster = cluster(1, &[]).await;
+    queue_without_history(&cluster).await.enqueue(&job("a", "one")).await.unwrap();
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
+    fail(&http, pull(&http).await, "no\u{1b}[2J").await;
+    let shown = both(&cluster.run(&["jobs", "show", "q", "workers", "--id", "a"]).await);
+    assert!(
+        shown.contains("retrying") && shown.contains("next try") && !shown.contains('\u{1b}'),
+        "{shown}"
+    );
+    assert_eq!(run(&cluster, "jobs show q workers 1").await["id"], "a");
+}
+
+#[tokio::test]
+async fn jobs_show_exits_with_3_if_the_job_outlasts_the_wait() {
+    let cluster = cluster(1, &[]).await;
+    queue_without_history(&cluster).await.enqueue(&job("a", "one")).await.unwrap();
+    let late = cluster.run(&["jobs", "show", "q", "workers", "--id", "a", "--wait", "10ms"]).await;
+    assert_eq!(late.status.code(), Some(3), "{}", both(&late));
+}
+
+#[tokio::test]
+async fn the_end_of_a_job_is_known_without_a_history_after_a_failover() {
+    let mut cluster = cluster(3, &[]).await;
+    let queue = queue_without_history(&cluster).await;
+    run(&cluster, "pub q x --id later --start-time +1h").await;
+    queue.cancel("later").await.unwrap();
+    let first = queue.enqueue(&job("a", "one")).await.unwrap();
     for (id, data) in [("b", "bad"), ("c", "large")] {
         queue.enqueue(&job(id, data)).await.unwrap();
     }
