@@ -67,7 +67,7 @@ pub struct Verdict {
     pub scenario: String,
     pub seed: u64,
     pub nodes: usize,
-    /// The worker threads of each node. A history of release 0.2.0 does not say.
+    /// The worker threads of each node. `None` if the history does not say.
     pub worker_threads: Option<u64>,
     /// How long the faults were to go on.
     pub seconds: u64,

@@ -12,7 +12,7 @@ use crate::wire::{
     AckRun, Attach, AttachTarget, Attached, ClientMessage, Closed, Credit, Deliver, Delivery, Done,
     EventsBlock, Failed, FlowMode, Gap, LaneOpened, LaneTarget, OpenLane, Poll, Polled, Pong,
     Publish, PublishAck, Pull, PullDone, PullLeased, PullNamed, Serve, ServerMessage, Settle,
-    SettleConfirmed, SettleDelivery, Skip, Welcome,
+    SettleConfirmed, SettleReported, Skip, Welcome,
 };
 
 /// The body of an event that the cluster always refuses.
@@ -288,22 +288,17 @@ impl FakeSession {
                 }
                 vec![]
             }
-            ClientMessage::Pull(pull)
-            | ClientMessage::PullLeased(PullLeased { pull, .. })
-            | ClientMessage::PullNamed(PullNamed { leased: PullLeased { pull, .. }, .. }) => {
+            ClientMessage::PullNamed(PullNamed { leased: PullLeased { pull, .. }, .. }) => {
                 if let Some(consumer) = self.consumers.get_mut(&pull.consumer) {
                     consumer.pull = Some((pull, now + Duration::from_millis(pull.wait_ms)));
                     consumer.credit = u64::from(pull.events_max);
                 }
                 vec![]
             }
-            ClientMessage::Settle(settle)
-            | ClientMessage::SettleDelivery(SettleDelivery { settle, .. }) => {
+            ClientMessage::SettleReported(SettleReported { settle, .. }) => {
                 self.requeue(&settle);
                 cluster.settle(settle).into_iter().collect()
             }
-            ClientMessage::SettleReported(of) => self.hear(cluster, of.settle.into(), now),
-            ClientMessage::TouchDelivery(touch) => self.hear(cluster, touch.delivery.into(), now),
             ClientMessage::Transact(_)
             | ClientMessage::TransactIf(_)
             | ClientMessage::SettleAndPull(_) => {

@@ -116,9 +116,11 @@ fn too_large(kind: u8, bytes: usize) -> WireError {
 }
 
 /// Declares an enum of messages and its codec. A message marked `head` gets [`Payload`] implemented
-/// here; one marked `tail` implements it itself.
+/// here; one marked `tail` implements it itself. The kinds in parentheses are its short forms.
 macro_rules! messages {
-    ($(#[$doc:meta])* $enum:ident { $($kind:literal $name:ident $codec:ident,)+ }) => {
+    ($(#[$doc:meta])* $enum:ident {
+        $($kind:literal $name:ident $codec:ident $(($($short_kind:literal $short:ident),+))?,)+
+    }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq)]
         pub enum $enum {
@@ -129,15 +131,18 @@ macro_rules! messages {
         }
 
         $($crate::wire::codec::messages!(@$codec $name $kind);)+
+        $($($($crate::wire::codec::messages!(@head $short $short_kind);)+)?)+
 
         impl $enum {
             /// The frame kinds of all messages in this direction.
-            pub const KINDS: &'static [u8] = &[$($kind),+];
+            pub const KINDS: &'static [u8] = &[$($kind, $($($short_kind,)+)?)+];
 
             /// Encodes the message as its kind and body, without copying large events.
             pub fn encode(&self) -> $crate::wire::codec::Encoded {
                 match self {
-                    $($enum::$name(message) => message.encode(),)+
+                    $($enum::$name(message) => {
+                        $crate::wire::codec::messages!(@encode message $($($short)+)?)
+                    })+
                 }
             }
 
@@ -145,6 +150,7 @@ macro_rules! messages {
             pub fn decode(kind: u8, body: Bytes) -> Result<$enum, WireError> {
                 match kind {
                     $($kind => $name::decode_body(body).map($enum::$name),)+
+                    $($($($short_kind => $short::decode_body(body).map($enum::from),)+)?)+
                     _ => Err(WireError::UnknownKind(kind)),
                 }
             }
@@ -155,7 +161,15 @@ macro_rules! messages {
                 $enum::$name(message)
             }
         })+
+
+        $($($(impl From<$short> for $enum {
+            fn from(message: $short) -> $enum {
+                $enum::$name(message.into())
+            }
+        })+)?)+
     };
+    (@encode $message:ident) => { $message.encode() };
+    (@encode $message:ident $($short:ident)+) => { $message.encode_shortest() };
     (@head $name:ident $kind:literal) => {
         impl $crate::wire::codec::Payload for $name {
             const KIND: u8 = $kind;

@@ -38,6 +38,7 @@ mod predecessors;
 mod ranges;
 pub(crate) mod results;
 mod server;
+mod short_forms;
 #[cfg(test)]
 mod tests;
 mod transact;

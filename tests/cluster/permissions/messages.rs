@@ -115,13 +115,13 @@ pub fn table() -> Vec<Row> {
         "Credit", Subscriber, |_| Credit { consumer: 1, events: 1, bytes: 0 }, Deliver, CONSUME;
         "Detach", Subscriber, |_| Detach { consumer: 1 }, Closed, CONSUME;
         "Pull", Proxy, |_| PULL, PullDone, CONSUME;
-        "PullLeased", Proxy, |_| PullLeased::new(PULL, LeaseTerms::default()), PullDone, CONSUME;
+        "PullLeased", Proxy, |_| PullLeased::new(PULL, LeaseTerms::default().commit(true)), PullDone, CONSUME;
         "PullNamed", Proxy,
             |_| PullNamed::new(PullLeased::new(PULL, LeaseTerms::default()), Some(1), None), PullDone, CONSUME;
         "Settle", Proxy, |ids| ack(ids.proxy), SettleConfirmed, CONSUME;
         "SettleDelivery", Proxy, |ids| by_token(ids), SettleConfirmed, CONSUME;
         "TouchDelivery", Proxy, |ids| TouchDelivery::new(by_token(ids), 1000), SettleConfirmed, CONSUME;
-        "SettleReported", Proxy, |ids| SettleReported::new(ack(ids.proxy), None), SettleConfirmed, CONSUME;
+        "SettleReported", Proxy, |ids| by_worker(ids), SettleConfirmed, CONSUME;
         "SettleAndPull", Proxy,
             |ids| SettleAndPull::new(vec![SettleReported::new(ack(ids.proxy), None)], vec![]), SettleConfirmed, CONSUME;
         "Transact with an event", Nothing, |ids| transact_event(ids), Transacted, PUBLISH_OWN;
@@ -134,6 +134,12 @@ pub fn table() -> Vec<Row> {
 }
 
 const PULL: Pull = Pull { request: 2, consumer: 1, events_max: 1, bytes_max: 1, wait_ms: 0 };
+
+fn by_worker(ids: &Ids) -> SettleReported {
+    let mut reported = SettleReported::from(ack(ids.proxy));
+    reported.worker = Some("w".into());
+    reported
+}
 
 fn by_token(ids: &Ids) -> SettleDelivery {
     SettleDelivery { lease: Lease { tenure: Tenure(1), delivery: 1 }, settle: ack(ids.proxy) }

@@ -12,8 +12,8 @@ use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
 use crate::wire::{
     Attach, Attached, ClientMessage, CloseLane, Closed, Deliver, Detach, ExpiredOnArrival, Failed,
-    Gap, LaneOpened, OpenLane, Poll, Polled, Publish, PublishAck, PullDone, PullLeased, Serve,
-    ServerMessage, SettleConfirmed, Skip,
+    Gap, LaneOpened, OpenLane, Poll, Polled, Publish, PublishAck, PullDone, Serve, ServerMessage,
+    SettleConfirmed, Skip,
 };
 
 /// The description of a message that violates the protocol.
@@ -95,11 +95,7 @@ impl Conversation {
                 return Some(Attach { request, consumer, channel, target, mode, client }.into());
             }
             if let Some(pull) = consumer.pull(request, key.0, now) {
-                let message = match consumer.terms() {
-                    _ if consumer.names_pulls() => consumer.named(pull).into(),
-                    None => pull.into(),
-                    Some(terms) => PullLeased::new(pull, terms).into(),
-                };
+                let message = consumer.named(pull).into();
                 self.request(RequestPurpose::Pull(key));
                 return Some(message);
             }

@@ -5,7 +5,7 @@ use crate::types::{MemberCluster, Name, ProxyId, QosKey, Right, Seq};
 use crate::wire::admin::{
     AdminServiceRequest as Request, DeadLetterFilter, EventQuery, ProxySpec, Target,
 };
-use crate::wire::{AttachTarget, ClientMessage, LaneTarget, SettleDelivery};
+use crate::wire::{AttachTarget, ClientMessage, LaneTarget};
 use aqueduct_client::unstable::QosEntry;
 
 const CONSUME: &[Right] = &[Right::Consume];
@@ -73,12 +73,7 @@ impl<'a> Need<'a> {
                 }
                 AttachTarget::Volatile { .. } => Need::Data(Right::Read, &attach.channel),
             },
-            ClientMessage::Settle(settle)
-            | ClientMessage::SettleDelivery(SettleDelivery { settle, .. }) => {
-                Need::Proxy(settle.proxy)
-            }
             ClientMessage::SettleReported(reported) => Need::Proxy(reported.settle.proxy),
-            ClientMessage::TouchDelivery(touch) => Need::Proxy(touch.delivery.settle.proxy),
             ClientMessage::Claim(claim) => Need::Proxy(claim.proxy),
             // The session decides about each of its items.
             ClientMessage::Transact(_) | ClientMessage::TransactIf(_) => Need::AnyUser,
@@ -90,8 +85,6 @@ impl<'a> Need<'a> {
             | ClientMessage::Serve(_)
             | ClientMessage::Polled(_)
             | ClientMessage::Credit(_)
-            | ClientMessage::Pull(_)
-            | ClientMessage::PullLeased(_)
             | ClientMessage::PullNamed(_)
             | ClientMessage::Hangup(_)
             | ClientMessage::WatchMembers(_)

@@ -12,10 +12,7 @@ use crate::types::{
     Code, ConsumerIdentity, Lease, Name, Opener, Outcome, ProxyId, Qos, QosKey, Rejection, Seq,
     SeqRange, SeqRanges, Start, limits,
 };
-use crate::wire::{
-    LeaseTerms, Nack, Pull, PullLeased, PullNamed, ServerMessage, Settle, SettleConfirmed,
-    SettleReported, Terminate,
-};
+use crate::wire::{Nack, Pull, ServerMessage, Settle, SettleConfirmed, SettleReported, Terminate};
 
 mod best_effort;
 mod consumers;
@@ -37,8 +34,7 @@ fn plain_pull(
     wait_ms: u64,
 ) -> Request {
     let pull = Pull { request, consumer: consumer.handle, events_max, bytes_max, wait_ms };
-    let pull = PullNamed::new(PullLeased::new(pull, LeaseTerms::default()), None, None);
-    Request::Pull { session: consumer.session, pull }
+    Request::Pull { session: consumer.session, pull: pull.into() }
 }
 
 fn settlement(session: SessionId, settle: Settle, lease: Option<Lease>) -> Request {

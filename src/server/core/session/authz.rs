@@ -18,10 +18,7 @@ use crate::types::{
     TokenDigest,
 };
 use crate::wire::EventsBlock;
-use crate::wire::{
-    Attach, AttachTarget, ClientMessage, LaneTarget, OpenLane, SettleDelivery, SettleReported,
-    TouchDelivery,
-};
+use crate::wire::{Attach, AttachTarget, ClientMessage, LaneTarget, OpenLane, SettleReported};
 
 /// The authenticated client of a session, and the log of its refusals.
 #[derive(Debug)]
@@ -115,13 +112,7 @@ impl Session {
                 self.log_refusal("Attach", &refusal);
                 self.fail(attach.request, refusal);
             }
-            ClientMessage::Settle(settle)
-            | ClientMessage::SettleDelivery(SettleDelivery { settle, .. })
-            | ClientMessage::SettleReported(SettleReported { settle, .. })
-            | ClientMessage::TouchDelivery(TouchDelivery {
-                delivery: SettleDelivery { settle, .. },
-                ..
-            }) => {
+            ClientMessage::SettleReported(SettleReported { settle, .. }) => {
                 // The writer logs `not_allowed`, with which delivery refuses settlements too.
                 if refusal.code != Code::NotAllowed {
                     self.log_refusal("Settle", &refusal);
@@ -289,16 +280,18 @@ fn check_system(message: &ClientMessage) -> Result<(), Rejection> {
 
 /// The decision about a proxy that does not exist, or whose channel the client may not know of. Both get
 /// the same answer.
-fn hidden_proxy(
+pub(super) fn hidden_proxy(
     principal: &Principal,
     need: Need,
     message: &ClientMessage,
 ) -> Result<(), Rejection> {
     match (principal, message) {
         // A running consumer takes this code for the removal of its proxy.
-        (Principal::User(_), ClientMessage::Settle(_)) => principal
-            .decide(need)
-            .map_err(|refusal| Rejection { code: Code::UnknownProxy, ..refusal }),
+        (Principal::User(_), ClientMessage::SettleReported(SettleReported { lease: None, .. })) => {
+            principal
+                .decide(need)
+                .map_err(|refusal| Rejection { code: Code::UnknownProxy, ..refusal })
+        }
         _ => principal.decide(need),
     }
 }

@@ -22,10 +22,7 @@ use crate::types::{
     ChannelId, ClusterId, Code, LaneId, MemberCluster, Name, Rejection, Tenure, TokenDigest,
     advice, limits,
 };
-use crate::wire::{
-    Attach, ClientMessage, Failed, Goodbye, LeaseTerms, Pong, PullLeased, PullNamed, ServerMessage,
-    SettleReported, TransactIf,
-};
+use crate::wire::{Attach, ClientMessage, Failed, Goodbye, Pong, ServerMessage, TransactIf};
 
 /// The parameters that the handshake fixes for a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -198,14 +195,6 @@ impl Session {
                 self.attach(attach, view);
             }
             ClientMessage::Credit(credit) => self.credit(credit),
-            ClientMessage::Pull(pull) => {
-                let leased = PullLeased::new(pull, LeaseTerms::default());
-                self.pull(PullNamed::new(leased, None, None), &principal);
-            }
-            ClientMessage::Settle(settle) => self.settle(SettleReported::new(settle, None)),
-            ClientMessage::SettleDelivery(one) => {
-                self.settle(SettleReported::new(one.settle, Some(one.lease)))
-            }
             ClientMessage::SettleReported(reported) => self.settle(reported),
             ClientMessage::Detach(detach) => self.detach(detach.consumer),
             ClientMessage::Claim(mut claim) => {
@@ -214,17 +203,8 @@ impl Session {
                 }
                 self.claim(claim);
             }
-            ClientMessage::PullLeased(pull) => {
-                self.pull(PullNamed::new(pull, None, None), &principal)
-            }
             ClientMessage::PullNamed(pull) => self.pull(pull, &principal),
             ClientMessage::SettleAndPull(both) => self.settle_and_pull(both, view),
-            ClientMessage::TouchDelivery(touch) => {
-                let mut reported =
-                    SettleReported::new(touch.delivery.settle, Some(touch.delivery.lease));
-                reported.length_ms = Some(touch.length_ms);
-                self.settle(reported);
-            }
             ClientMessage::Hangup(_) => self.has_hung_up = true,
             ClientMessage::WatchMembers(_) => {
                 self.member_watch.get_or_insert_default();

@@ -58,9 +58,8 @@ pub fn check_settings(settings: &Settings) -> Vec<Finding> {
     check_all(settings, Level::Error)
 }
 
-/// Like [`check_settings`], for a node that starts or reloads. Earlier releases started with an advertised
-/// address that nobody can dial, which does no harm to a single node. So that is only a warning here,
-/// unless the settings are too new for those releases.
+/// Like [`check_settings`], for a node that starts or reloads. An advertised address that nobody can dial
+/// does no harm to a single node. So that is only a warning here, unless `initial_cluster` is set.
 pub(in crate::node) fn check_for_start(settings: &Settings) -> Vec<Finding> {
     check_all(
         settings,

@@ -213,7 +213,7 @@ impl<'a> RestoreCheck<'a> {
         query.times_only = true;
         query.stale = true;
         let overview = client.overview(Context::current(), query).await.ok();
-        // An earlier release does not say. A cluster of it that has grown is taken to be in use.
+        // A cluster that does not answer this, and has grown, is taken to be in use.
         let said = overview.and_then(|overview| overview.ok()?.value.has_own_events);
         Some(Rival { standing, has_events: said.unwrap_or(standing == Standing::Led), evidence })
     }

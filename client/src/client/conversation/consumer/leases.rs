@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{AttachState, Consumer, Fetch, Mode};
 use crate::types::{ConsumerIdentity, limits};
-use crate::wire::{Claim, Delivery, LeaseRule, LeaseTerms, Pull, PullLeased, PullNamed};
+use crate::wire::{Claim, Delivery, LeaseTerms, Pull, PullLeased, PullNamed};
 
 /// The ranges of deliveries that a pull consumer remembers. Its claim only frees the events of a pull
 /// whose answer was lost, and those are mostly the latest.
@@ -42,10 +42,6 @@ impl Consumer {
         self.worker = worker;
     }
 
-    pub(in crate::client) fn names_pulls(&self) -> bool {
-        self.pull_id.is_some() || self.worker.is_some() || self.pull_rule != LeaseRule::Native
-    }
-
     pub(in crate::client) fn named(&self, pull: Pull) -> PullNamed {
         let named =
             PullNamed::new(PullLeased::new(pull, self.terms), self.pull_id, self.worker.clone());
@@ -59,10 +55,5 @@ impl Consumer {
             let seqs = self.received.drain(..).map(|delivery| delivery.seq).collect();
             self.settling.forget_held(&seqs);
         }
-    }
-
-    /// The terms of its pulls, unless they are the default.
-    pub(in crate::client) fn terms(&self) -> Option<LeaseTerms> {
-        Some(self.terms).filter(|terms| *terms != LeaseTerms::default())
     }
 }

@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use crate::client::conversation::{Conversation, RequestPurpose};
 use crate::types::{ProxyId, limits};
-use crate::wire::{
-    ClientMessage, LeaseRule, Payload, PullNamed, SettleAndPull, SettleDelivery, SettleReported,
-    TouchDelivery,
-};
+use crate::wire::{ClientMessage, Payload, PullNamed, SettleAndPull, SettleReported};
 
 /// No settlement is added to a message of this size, which leaves room for the largest one.
 const JOINED_BYTES_TARGET: usize = limits::MESSAGE_HEAD_BYTES_MAX / 8;
@@ -19,7 +16,7 @@ impl Conversation {
         let proxy = first.settle.proxy;
         let pulls = self.joining_pulls(proxy, now);
         if pulls.is_empty() {
-            return Some(plainest_form(first));
+            return Some(first.into());
         }
         let mut bytes = encoded_bytes(&first);
         let mut settlements = vec![first];
@@ -78,21 +75,4 @@ impl Conversation {
 
 fn encoded_bytes(settlement: &SettleReported) -> usize {
     settlement.encode_body().iter().map(bytes::Bytes::len).sum()
-}
-
-/// The shortest message that says all of a settlement.
-fn plainest_form(reported: SettleReported) -> ClientMessage {
-    let has_report = reported.worker.is_some()
-        || !reported.reasons.is_empty()
-        || reported.rule != LeaseRule::Native;
-    if has_report {
-        return reported.into();
-    }
-    let SettleReported { settle, lease, length_ms, .. } = reported;
-    let Some(lease) = lease else { return settle.into() };
-    let delivery = SettleDelivery { lease, settle };
-    match length_ms {
-        Some(length_ms) => TouchDelivery::new(delivery, length_ms).into(),
-        None => delivery.into(),
-    }
 }

@@ -400,12 +400,9 @@ fn a_delivery_is_named_where_that_counts() {
         world.conversation.connected("a:1", welcome(), world.now);
         let token = DeliveryToken { proxy: ProxyId(1), seq: 4, lease, fencing: 0 };
         world.conversation.settle_elsewhere(token, verdict.clone());
-        let settle = match world.conversation.transmit(world.now) {
-            Some(ClientMessage::SettleDelivery(one)) if is_named => one.settle,
-            Some(ClientMessage::Settle(settle)) if !is_named => settle,
-            other => panic!("{verdict:?}: {other:?}"),
-        };
-        assert_eq!(settle.proxy, ProxyId(1));
+        let said = world.conversation.transmit(world.now);
+        let Some(ClientMessage::SettleReported(of)) = said else { panic!("{verdict:?}: {said:?}") };
+        assert_eq!((of.settle.proxy, of.lease.is_some()), (ProxyId(1), is_named));
     }
 }
 
@@ -429,7 +426,7 @@ fn what_was_settled_is_said_before_the_goodbye() {
     heard.extend(said(&mut world));
     let goodbye = heard.iter().position(|m| matches!(m, ClientMessage::Detach(_))).unwrap();
     let acked = heard[..goodbye].iter().map(|message| match message {
-        ClientMessage::Settle(settle) => settle.acks.count(),
+        ClientMessage::SettleReported(of) => of.settle.acks.count(),
         _ => 0,
     });
     assert_eq!(acked.sum::<u64>(), 8, "{heard:?}");
@@ -616,8 +613,9 @@ fn verdicts_are_not_taken_to_another_cluster() {
     let another = Welcome { cluster: crate::types::ClusterId(9), ..welcome() };
     world.conversation.connected("a:1", another, world.now);
     let said: Vec<_> = std::iter::from_fn(|| world.conversation.transmit(world.now)).collect();
-    let about_events =
-        |m: &ClientMessage| matches!(m, ClientMessage::Settle(_) | ClientMessage::Attach(_));
+    let about_events = |m: &ClientMessage| {
+        matches!(m, ClientMessage::SettleReported(_) | ClientMessage::Attach(_))
+    };
     assert!(!said.iter().any(about_events), "{said:?}");
     let consumer = world.conversation.consumer(worker).unwrap();
     assert_eq!(consumer.failed().unwrap().code, crate::types::Code::WrongCluster);

@@ -5,7 +5,7 @@ use super::*;
 use crate::types::{FilterError, FilterErrors, ProxyId, Rejection};
 use crate::wire::{
     AckRun, Attach, AttachTarget, Attached, Closed, Deliver, Failed, FilterFailed, LaneOpened,
-    Moved, PublishAck, PullDone, SettleConfirmed,
+    Moved, PublishAck, PullDone, SettleConfirmed, SettleReported,
 };
 
 const NOW: Duration = Duration::ZERO;
@@ -85,7 +85,11 @@ impl Scene {
     /// Acks `seq`, which the server refuses because it does not know the proxy.
     fn ack_in_vain(&mut self, seq: Seq) {
         self.conversation.settle(self.key, &[seq], Verdict::Ack);
-        let Some(ClientMessage::Settle(settle)) = self.conversation.transmit(NOW) else { panic!() };
+        let Some(ClientMessage::SettleReported(SettleReported { settle, .. })) =
+            self.conversation.transmit(NOW)
+        else {
+            panic!()
+        };
         let (batch, proxy, refused) = (settle.batch, settle.proxy, Some(unknown_proxy()));
         self.hear(SettleConfirmed { batch, proxy, settled: 0, already: Vec::new(), refused });
     }
@@ -151,7 +155,7 @@ fn after_a_move_events_come_again_and_earlier_verdicts_settle_nothing() {
 
         scene.conversation.settle(scene.key, &[2], Verdict::Ack);
         assert_eq!(scene.consumer().proxy_of(2), Some(ProxyId(1)));
-        assert!(!scene.said().iter().any(|said| matches!(said, ClientMessage::Settle(_))));
+        assert!(!scene.said().iter().any(|said| matches!(said, ClientMessage::SettleReported(_))));
         let totals = scene.consumer().settling.totals().clone();
         assert_eq!(
             totals,
@@ -161,7 +165,11 @@ fn after_a_move_events_come_again_and_earlier_verdicts_settle_nothing() {
         assert_eq!(scene.take(), [1, 2, 3]);
         scene.conversation.settle(scene.key, &[2], Verdict::Ack);
         let said = scene.said();
-        let [ClientMessage::Settle(settle), ClientMessage::Credit(credit)] = &said[..] else {
+        let [
+            ClientMessage::SettleReported(SettleReported { settle, .. }),
+            ClientMessage::Credit(credit),
+        ] = &said[..]
+        else {
             panic!("{said:?}")
         };
         assert_eq!((settle.proxy, settle.acks.count()), (ProxyId(2), 1));
@@ -176,13 +184,13 @@ fn a_fetch_continues_through_a_move() {
         let mut scene = Scene::working(Mode::Pull);
         scene.take();
         scene.consumer().fetch(10, 1000, Duration::from_secs(5));
-        let Some(ClientMessage::Pull(pull)) = scene.said().pop() else { panic!() };
+        let Some(ClientMessage::PullNamed(pull)) = scene.said().pop() else { panic!() };
         scene.moved(1);
         scene.close();
         scene.moved(1);
         scene.attach(Some(2));
-        assert!(matches!(scene.said()[..], [ClientMessage::Pull(_)]));
-        let (request, consumer) = (pull.request, pull.consumer);
+        assert!(matches!(scene.said()[..], [ClientMessage::PullNamed(_)]));
+        let (request, consumer) = (pull.leased.pull.request, pull.leased.pull.consumer);
         match is_refused {
             true => scene.hear(Failed { request, rejection: unknown_proxy() }),
             false => scene.hear(PullDone { request, consumer, delivered: 0 }),

@@ -6,7 +6,7 @@ use super::leases::{give_up, nack, touch};
 use super::*;
 use crate::core::delivery::request::SessionKind;
 use crate::types::Tenure;
-use crate::wire::{self, Held};
+use crate::wire::{self, Held, LeaseTerms, PullLeased};
 
 const HOUR_MS: u64 = 3_600_000;
 /// Long enough for a lease to get its record.
@@ -71,7 +71,7 @@ impl Rig {
         self.join(session, proxy, Mode::Pull);
         let pull =
             wire::Pull { request: 1, consumer: 7, events_max: 1, bytes_max: 1000, wait_ms: 0 };
-        let pull = PullNamed::new(PullLeased::new(pull, terms), None, None);
+        let pull = PullLeased::new(pull, terms).into();
         self.ask(Request::Pull { session: SessionId(session), pull });
     }
 

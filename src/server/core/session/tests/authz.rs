@@ -1,20 +1,24 @@
-//! Authorization of member clusters.
+//! Authorization of member clusters, and of settlements for a hidden proxy.
+
+use std::sync::Arc;
 
 use super::protocol::{
     Rig, ack, closed, crossing, durable, failed, open, publish, refused, reopen,
 };
+use crate::core::access::{Need, Principal};
 use crate::core::delivery::{Cluster, Request};
 use crate::core::machine::{Command, Reply};
+use crate::core::session::authz::hidden_proxy;
 use crate::core::session::machine_view::MachineView;
 use crate::core::session::protocol::Effect;
 use crate::core::session::view::View;
 use crate::types::{
-    ChannelSet, ClusterId, Code, DedupKey, Event, Lease, MemberCluster, Name, ProxyId, Qos, Route,
-    SeqRanges, Tenure, TokenDigest,
+    ChannelSet, ClusterId, Code, DedupKey, Event, Lease, MemberCluster, Name, ProxyId, Qos, Rights,
+    Route, SeqRanges, Tenure, TokenDigest, User,
 };
 use crate::wire::{
     Attach, EventsBlockBuilder, LaneTarget, OpenLane, Publish, ServerMessage, Settle,
-    SettleDelivery,
+    SettleDelivery, SettleReported,
 };
 
 /// A session of member cluster `eu`.
@@ -232,4 +236,21 @@ fn nobody_here_shares_the_consumer_of_a_member_unasked() {
     rig.session.params.member = None;
     rig.effects();
     assert_eq!(failed(&rig.say(durable(Qos::default()))), Code::ProxyExists);
+}
+
+#[test]
+fn a_consumer_takes_a_hidden_proxy_for_removed_whatever_its_settlement_reports() {
+    let token = TokenDigest::of_new_user([1; 32]).1;
+    let user = Principal::User(Arc::new(User::new(eu(), Rights::default(), token)));
+    let lease = Some(Lease { tenure: Tenure(1), delivery: 1 });
+    for (lease, worker, code) in [
+        (None, None, Code::UnknownProxy),
+        (None, Some("w"), Code::UnknownProxy),
+        (lease, None, Code::NotAllowed),
+    ] {
+        let mut settlement = SettleReported::new(acks(ProxyId(9)), lease);
+        settlement.worker = worker.map(String::from);
+        let refusal = hidden_proxy(&user, Need::Proxy(ProxyId(9)), &settlement.into()).unwrap_err();
+        assert_eq!(refusal.code, code, "{worker:?}");
+    }
 }

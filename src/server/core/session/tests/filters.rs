@@ -103,7 +103,7 @@ fn events_around_a_refused_one_are_accepted_once_and_in_order() {
         assert!(message.contains(part), "{message}");
     }
 
-    // An older client sends the event again on its own, to find out which one was meant.
+    // A client may send the event again on its own, to find out which one was meant.
     rig.say(publish(lane, 3, &[BAD]));
     rig.say(Skip { request: 9, lane: lane.0, epoch: lane.1, through: 3 });
     rig.say(publish(lane, 4, &[GOOD, GOOD, "no JSON"]));
