@@ -168,15 +168,7 @@ pub(super) fn recover_on(
             None => Ok(()),
         })?;
     lost.extend(lost_pages);
-    let level = replayed.machine.level();
     let losses = replayed.machine.give_up(&lost);
-    if replayed.machine.level() > level {
-        replayed.findings.push(
-            "a history lacks events in its middle, which needs protocol 18: remove any lower \
-             protocol_version_max, and do not start this directory with a release before 0.6.0"
-                .into(),
-        );
-    }
     replayed.machine.check_ledger().map_err(OfflineError::Unsound)?;
     match identity {
         Some(identity) => replayed.machine.record_predecessor(identity.cluster),
