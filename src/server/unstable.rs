@@ -48,7 +48,7 @@ pub mod http {
 
 pub mod machine {
     pub use crate::core::machine::{
-        Batch, Bridge, Calendar, Channel, Command, Machine, Proxy, RecordedOutcome, Reply,
+        Batch, Bridge, Calendar, Channel, Command, Machine, Proxy, RecordedOutcome, Removed, Reply,
         SubjectKey, Target, USERS_MAX, WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate,
         is_of_bridge,
     };

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::progress::Progress;
 use super::reader::{Reader, Until};
 use super::store::Fault;
-use crate::server::machine::{Command, Machine, Target};
+use crate::server::machine::{Command, Machine, Removed, Target};
 use crate::server::offline::ArchivedEntry;
 use crate::support::exit::Failure;
 use crate::types::{ChannelId, ProxyId};
@@ -73,10 +73,7 @@ impl Reader {
         const SAME_MS: u64 = 1000;
         let Some(batch) = entry.batch() else { return };
         let time_ms = self.date_ms(batch.stamp);
-        let commands = batch.commands.iter().flat_map(|command| match command {
-            Command::Redefine(parts) => &parts.0[..],
-            command => std::slice::from_ref(command),
-        });
+        let commands = batch.commands.iter().flat_map(Command::parts);
         for (action, channel, proxy) in commands.filter_map(|command| describe(machine, command)) {
             let continues = removals.last().is_some_and(|last| {
                 (last.action, &last.channel, &last.proxy) == (action, &channel, &proxy)
@@ -93,48 +90,89 @@ fn describe(
     machine: &Machine,
     command: &Command,
 ) -> Option<(&'static str, String, Option<String>)> {
-    let of_channel =
-        |action, id: &ChannelId| Some((action, machine.channel(*id)?.name().to_string(), None));
-    let of_proxy = |action, id: &ProxyId| {
+    let of_channel = |id: ChannelId| Some((machine.channel(id)?.name().to_string(), None));
+    let of_proxy = |id: ProxyId| {
         // A subscriber without a name removes its private proxy when it ends.
-        let proxy = machine.proxy(*id).filter(|proxy| !proxy.name().is_own())?;
+        let proxy = machine.proxy(id).filter(|proxy| !proxy.name().is_own())?;
         let channel = machine.channel(proxy.channel())?.name().to_string();
-        Some((action, channel, Some(proxy.name().to_string())))
+        Some((channel, Some(proxy.name().to_string())))
     };
-    let of_target = |action, target: &Target| match target {
-        Target::Channel(id) | Target::Admin(id, ..) => of_channel(action, id),
-        Target::Proxy(id) => of_proxy(action, id),
-        Target::Lane(_) => None,
+    let (action, removed) = command.facts().removes?;
+    let (channel, proxy) = match removed {
+        Removed::Channel(id)
+        | Removed::Admin(id, ..)
+        | Removed::Events(id)
+        | Removed::Letters(id, _)
+        | Removed::Unreadable(id)
+        | Removed::Schedule(id)
+        | Removed::ByDefinition(Target::Channel(id) | Target::Admin(id, ..)) => of_channel(id)?,
+        Removed::Pending(id) | Removed::ByDefinition(Target::Proxy(id)) => of_proxy(id)?,
+        Removed::Proxies(ids) => ids.iter().copied().find_map(of_proxy)?,
+        Removed::ByQuota(spec) => (spec.channels.to_string(), None),
+        Removed::ByBridge(id) => {
+            let legs = &machine.bridges().find(|bridge| bridge.id() == id)?.spec().legs;
+            (Vec::from_iter(legs.iter().map(|leg| leg.local.as_str())).join(", "), None)
+        }
+        // These remove no stored event.
+        Removed::Rights(_) | Removed::ByDefinition(Target::Lane(_)) => return None,
     };
-    match command {
-        Command::Purge { proxy, .. } => of_proxy("proxy purge", proxy),
-        Command::Seek { proxy, .. } => of_proxy("proxy seek", proxy),
-        Command::DeleteProxy { proxy } => of_proxy("proxy rm", proxy),
-        Command::DeleteChannel { channel } => of_channel("channel rm", channel),
-        Command::DeleteAdmin { channel, .. } => of_channel("admin rm", channel),
-        Command::DropLetters { channel, .. } => of_channel("dead drop", channel),
-        Command::CancelSubject { channel, .. } | Command::CancelPending { channel, .. } => {
-            of_channel("subjects cancel", channel)
-        }
-        Command::GiveUpLost { channel, .. } => of_channel("events give-up-lost", channel),
-        Command::EraseEvents { channel, .. } => of_channel("events erase", channel),
-        Command::RemoveSchedule { channel, .. } => of_channel("cron rm", channel),
-        Command::ExpireProxies { proxies } => {
-            proxies.iter().find_map(|id| of_proxy("inactivity_expiry", id))
-        }
-        Command::DeleteBridge { bridge } => {
-            let legs = &machine.bridges().find(|found| found.id() == *bridge)?.spec().legs;
-            Some((
-                "bridge rm",
-                Vec::from_iter(legs.iter().map(|leg| leg.local.as_str())).join(", "),
-                None,
-            ))
-        }
-        Command::SetQos { target, .. } | Command::ChangeQos { target, .. } => {
-            of_target("qos set", target)
-        }
-        Command::SetFilter { target, .. } => of_target("filter set", target),
-        Command::Subscribe { target, .. } => of_target("subscribe", target),
-        _ => None,
+    Some((action, channel, proxy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::machine::{Batch, Reply};
+    use crate::types::{
+        BridgeSpec, Direction, Leg, Name, Qos, QuotaSpec, Start, Subscription, Timestamp,
+    };
+
+    fn apply(machine: &mut Machine, command: Command) -> Reply {
+        let batch =
+            Batch { tenure: machine.tenure(), stamp: Timestamp(1), commands: vec![command] };
+        machine.apply_batch(machine.applied() + 1, &batch).remove(0)
+    }
+
+    #[test]
+    fn changes_of_quotas_bridges_and_dead_letter_channels_are_listed() {
+        let name = |text: &str| Name::new(text).unwrap();
+        let mut machine = Machine::new();
+        let create = Command::CreateChannel { name: name("shop"), qos: Qos::default() };
+        let Reply::ChannelCreated { channel } = apply(&mut machine, create) else { panic!() };
+        let create = Command::CreateProxy {
+            channel,
+            name: name("work"),
+            start: Start::New,
+            admin: None,
+            qos: Qos::default(),
+            types: Subscription::default(),
+        };
+        let Reply::ProxyReady { proxy, .. } = apply(&mut machine, create) else { panic!() };
+        let (local, remote, types) = (name("shop"), name("shop"), Subscription::default());
+        let legs = vec![Leg { way: Direction::Export, local, remote, types }];
+        let wish =
+            Box::new(BridgeSpec { servers: vec!["east:1".into()], legs, ..Default::default() });
+        let define = Command::DefineBridge { name: name("east"), wish };
+        let Reply::BridgeDefined { bridge } = apply(&mut machine, define) else { panic!() };
+        let mut spec = QuotaSpec::default();
+        spec.channels = "shop".parse().unwrap();
+
+        let commands = [
+            Command::SetQuota { name: name("team"), spec },
+            Command::UpdateBridge { bridge, update: Box::default() },
+            Command::SetDeadLetterChannel { proxy, channel: name("default"), settings: Vec::new() },
+            Command::PauseBridge { bridge, paused: true },
+        ];
+        let in_shop =
+            |action, proxy: Option<&str>| Some((action, "shop".into(), proxy.map(String::from)));
+        assert_eq!(
+            commands.map(|command| describe(&machine, &command)),
+            [
+                in_shop("quota set", None),
+                in_shop("bridge set", None),
+                in_shop("qos set", Some("work")),
+                None
+            ]
+        );
     }
 }

@@ -9,6 +9,17 @@ use super::state_hash::{self, HashKind};
 use super::{Machine, Reply};
 use crate::types::{Code, Rejection, Timestamp, advice, limits};
 
+crate::machine::commands! { |machine, place|
+    NoteArchive(note) => {
+        run: machine.note_archive(note),
+        since: 18, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    ForgetArchive { url } => {
+        run: machine.forget_archive(url),
+        since: 18, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 /// An archiver's report. Its times are those of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveNote {
@@ -45,7 +56,7 @@ impl Machine {
         self.archives.iter()
     }
 
-    pub(super) fn note_archive(&mut self, note: &ArchiveNote) -> Result<Reply, Rejection> {
+    fn note_archive(&mut self, note: &ArchiveNote) -> Result<Reply, Rejection> {
         let ArchiveNote { url, index, time, restorable } = note.clone();
         if !self.archives.contains_key(&url) && self.archives.len() >= limits::ARCHIVES_MAX {
             let message = format!("the cluster already watches {} archives", self.archives.len());
@@ -66,7 +77,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn forget_archive(&mut self, url: &str) -> Result<Reply, Rejection> {
+    fn forget_archive(&mut self, url: &str) -> Result<Reply, Rejection> {
         self.archives.remove(url).map(|_| Reply::Done).ok_or_else(|| {
             Rejection::new(Code::BadRequest, format!("the cluster knows no archive at {url}"))
                 .hint(concat!(advice!(status), " lists the archives"))

@@ -11,6 +11,13 @@ use super::state_hash::{self, HashKind};
 use super::{Machine, Reply};
 use crate::types::{ChannelId, Name, ProxyId, Rejection, Seq, Timestamp};
 
+crate::machine::commands! { |machine, place|
+    NoteCancelled(jobs) => {
+        run: machine.note_cancelled(jobs),
+        since: 18, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [Hashes], best_effort: None,
+    }
+}
+
 /// Beyond these limits, the oldest notes of the proxy with the most go. Few in tests, so that they get there.
 const NOTES_PER_PROXY_MAX: usize = if cfg!(test) { 4 } else { 100_000 };
 const NOTES_MAX: usize = if cfg!(test) { 6 } else { 1_000_000 };
@@ -56,7 +63,7 @@ impl Machine {
         notes.filter(|note| note.id == id && note.until > now).map(|note| note.seq).collect()
     }
 
-    pub(super) fn note_cancelled(&mut self, new: &CancelledJobs) -> Result<Reply, Rejection> {
+    fn note_cancelled(&mut self, new: &CancelledJobs) -> Result<Reply, Rejection> {
         let proxy = self.proxy(new.proxy).ok_or_else(unknown_proxy)?;
         let owner = (proxy.channel(), proxy.name().clone());
         let now = self.stamp;

@@ -4,7 +4,6 @@
 //! after a command that the older build cannot read.
 
 use super::{Command, Machine};
-use crate::types::{Outcome, Start};
 
 /// The newest protocol version whose rules the machine follows. It never falls.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,20 +75,6 @@ impl Command {
             Command::UpdateBridge { update, .. } => {
                 update.qos.iter().any(|(key, _)| key.since() >= 15)
             }
-            _ => false,
-        }
-    }
-
-    /// Whether its effect can depend on [`ProtocolLevel::V15`].
-    pub(super) fn changes_with_version_15(&self) -> bool {
-        match self {
-            Command::CreateProxy { start, .. }
-            | Command::CreateWebhookProxy { start, .. }
-            | Command::Seek { start, .. } => *start != Start::New,
-            Command::Settle(settle) => {
-                settle.parts.iter().any(|part| part.outcome == Outcome::DeadLettered)
-            }
-            Command::SettleFiltered(results) => !results.dead_letters.is_empty(),
             _ => false,
         }
     }

@@ -114,6 +114,8 @@ pub use channel::page::{Page, PageRecords, RecordCopies, page_runs};
 pub use channel::sealed::SealedPage;
 pub use channel::slot::{DeliveryAttributes, Slot, Tally};
 pub use channel::subjects::table::SubjectKey;
+pub use command::facts::{Facts, PageSearch, Removed, Size, UserData};
+use command::handler::commands;
 pub use command::{
     Batch, BindImport, Command, FilterResults, LaneTarget, Publish, Redefinition, ReplayTo, Settle,
     SettlePart, Target,

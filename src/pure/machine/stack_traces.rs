@@ -12,6 +12,14 @@ use super::state_hash::{self, HashKind};
 use super::{Machine, Reply};
 use crate::types::{ChannelId, Name, Rejection, Seq, SeqRange, SeqRanges, limits};
 
+crate::machine::commands! { |machine, place|
+    RecordStackTrace(trace) => {
+        run: machine.record_stack_trace(trace),
+        since: 18, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [FailureTexts],
+        best_effort: None,
+    }
+}
+
 const TRACES_MAX: usize = 256;
 const TRACES_PER_PROXY_MAX: usize = 32;
 /// The runs of consecutive jobs for one trace. Beyond it, the oldest jobs lose theirs.
@@ -41,7 +49,7 @@ impl Machine {
         self.stack_traces.iter().find(is_wanted).map(|trace| trace.text.as_str())
     }
 
-    pub(super) fn record_stack_trace(&mut self, new: &StackTrace) -> Result<Reply, Rejection> {
+    fn record_stack_trace(&mut self, new: &StackTrace) -> Result<Reply, Rejection> {
         self.channel(new.channel).ok_or_else(unknown_channel)?;
         let is_own = |trace: &StackTrace| trace.is_of(new.channel, &new.proxy);
         let text = &new.text[..new.text.floor_char_boundary(limits::STACK_TRACE_BYTES_MAX)];

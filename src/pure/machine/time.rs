@@ -12,6 +12,17 @@ use super::state_hash::{self, HashKind};
 use super::{Calendar, Machine, Reply};
 use crate::types::{Code, EventQos, Rejection, Timestamp};
 
+crate::machine::commands! { |machine, place|
+    SetTime { offset, next_times } => {
+        run: machine.set_time(*offset, next_times),
+        since: 16, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    SetTimeBack { offset, next_times } => {
+        run: machine.set_time_back(*offset, next_times),
+        since: 17, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 /// The date minus the log's time, in milliseconds. Snapshots and log entries hold it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeOffset(i64);
@@ -80,7 +91,7 @@ impl Machine {
     }
 
     /// Like [`Machine::set_time`], but the times whose dates lie before the new date keep those.
-    pub(super) fn set_time_back(
+    fn set_time_back(
         &mut self,
         offset: TimeOffset,
         next_times: &BTreeMap<u64, Option<Timestamp>>,
@@ -91,7 +102,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn set_time(
+    fn set_time(
         &mut self,
         offset: TimeOffset,
         next_times: &BTreeMap<u64, Option<Timestamp>>,

@@ -8,8 +8,20 @@ use crate::machine::{KeyRecord, Machine, Reply};
 use crate::types::limits::ACCESS_KEYS_PER_USER_MAX;
 use crate::types::{Code, Rejection, TokenDigest, advice};
 
+crate::machine::commands! { |machine, place|
+    AddAccessKey(record) => {
+        run: machine.add_access_key(record),
+        since: 14, size: Small, page: None, protection: Ok(()), removes: None,
+        stores: [Credentials(record.key.secret_access_key, record.token)], best_effort: None,
+    }
+    RemoveAccessKey { id } => {
+        run: machine.remove_access_key(id),
+        since: 14, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 impl Machine {
-    pub(super) fn add_access_key(&mut self, record: &KeyRecord) -> Answer {
+    fn add_access_key(&mut self, record: &KeyRecord) -> Answer {
         let KeyRecord { user, key, token, .. } = record;
         self.user(user).ok_or_else(|| unknown_user(user))?;
         let known = self.access_key(&key.access_key_id);
@@ -33,7 +45,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn remove_access_key(&mut self, id: &str) -> Answer {
+    fn remove_access_key(&mut self, id: &str) -> Answer {
         self.access_key(id).ok_or_else(unknown_access_key)?;
         Arc::make_mut(&mut self.access_keys).remove(|record| record.key.access_key_id == id);
         Ok(Reply::Done)

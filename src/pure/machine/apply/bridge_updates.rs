@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::bridges::check_spec;
+use super::qos::since_of_settings;
 use super::step::Answer;
 use crate::machine::{Bridge, Machine, Reply};
 use crate::types::{
@@ -10,8 +11,23 @@ use crate::types::{
     ProxyUpdate, QosKey, Rejection, Subscription, advice,
 };
 
+crate::machine::commands! { |machine, place|
+    UpdateBridge { bridge, update } => {
+        run: machine.update_bridge(*bridge, update),
+        since: since_of_settings(&update.qos).max(15), size: Small, page: None,
+        protection: machine.check_exports_unprotected(*bridge, &|channel| {
+            update.removed.contains(&(Direction::Export, channel.clone()))
+        }),
+        removes: Some(("bridge set", Removed::ByBridge(*bridge))), stores: [Credentials(update.token)], best_effort: None,
+    }
+    ConfirmImportUpdate { bridge, remote, update } => {
+        run: machine.confirm_import_update(*bridge, remote, update),
+        since: 15, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 impl Machine {
-    pub(super) fn update_bridge(&mut self, id: BridgeId, update: &BridgeUpdate) -> Answer {
+    fn update_bridge(&mut self, id: BridgeId, update: &BridgeUpdate) -> Answer {
         let old = self.bridge_mut(id)?.clone();
         let spec = self.updated_spec(&old, update)?;
         // A standby uses the export proxies of its primary.
@@ -58,7 +74,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn confirm_import_update(
+    fn confirm_import_update(
         &mut self,
         id: BridgeId,
         remote: &Name,

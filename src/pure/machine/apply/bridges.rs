@@ -8,6 +8,7 @@ use super::qos::check_qos;
 use super::settle::offered;
 use super::step::Answer;
 use super::subscribe::check_types;
+use super::system;
 use crate::machine::capacity::commonest_prefix;
 use crate::machine::federation::bridge::{bridge_of, export_proxy, is_of_bridge};
 use crate::machine::rejections::unknown_proxy;
@@ -17,10 +18,39 @@ use crate::types::{
     PinnedClusters, ProxyId, Rejection, SeqRange, Side, Start, advice, limits,
 };
 
+crate::machine::commands! { |machine, place|
+    DefineBridge { name, wish: spec } => {
+        run: machine.define_bridge(name, spec),
+        since: spec.legs.iter().map(|leg| leg.types.since()).fold(spec.qos.since(), u16::max), size: Small, page: None,
+        protection: system::check_bridge(name, spec), removes: None, stores: [Credentials(spec.token)], best_effort: None,
+    }
+    DeleteBridge { bridge } => {
+        run: machine.delete_bridge(*bridge),
+        since: 0, size: Small, page: None, protection: machine.check_exports_unprotected(*bridge, &|_| true),
+        removes: Some(("bridge rm", Removed::ByBridge(*bridge))), stores: [], best_effort: None,
+    }
+    PauseBridge { bridge, paused } => {
+        run: machine.pause_bridge(*bridge, *paused),
+        since: 0, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    BindBridge { bridge, bond } => {
+        run: machine.bind_bridge(*bridge, *bond),
+        since: 0, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    MoorImport { bridge, remote, peer, proxy } => {
+        run: machine.bind_import(*bridge, remote, (*peer, *proxy)),
+        since: 0, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    RecordLearnedServers { bridge, peer, servers } => {
+        run: machine.record_learned_servers(*bridge, *peer, servers),
+        since: 14, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 impl Machine {
     /// Defines a bridge and creates its export proxies in the same step, so that they hold every
     /// event published from now on.
-    pub(super) fn define_bridge(&mut self, name: &Name, spec: &BridgeSpec) -> Answer {
+    fn define_bridge(&mut self, name: &Name, spec: &BridgeSpec) -> Answer {
         if self.bridges.contains_key(name) {
             let message = format!("bridge '{name}' exists already");
             return Err(Rejection::new(Code::BridgeExists, message)
@@ -119,7 +149,7 @@ impl Machine {
     }
 
     /// Deletes a bridge with the proxies of its exports.
-    pub(super) fn delete_bridge(&mut self, id: BridgeId) -> Answer {
+    fn delete_bridge(&mut self, id: BridgeId) -> Answer {
         let name = self.bridge_mut(id)?.name.clone();
         if let Some(Bridge { name: other, .. }) = self.standby_of(&name) {
             let message = format!("bridge '{other}' stands by for '{name}'");
@@ -138,13 +168,13 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn pause_bridge(&mut self, id: BridgeId, paused: bool) -> Answer {
+    fn pause_bridge(&mut self, id: BridgeId, paused: bool) -> Answer {
         self.bridge_mut(id)?.paused = paused;
         Ok(Reply::Done)
     }
 
     /// Pins the two clusters of a bridge, which cannot change afterwards; `None` unpins them.
-    pub(super) fn bind_bridge(&mut self, id: BridgeId, bond: Option<PinnedClusters>) -> Answer {
+    fn bind_bridge(&mut self, id: BridgeId, bond: Option<PinnedClusters>) -> Answer {
         let bridge = self.bridge_mut(id)?;
         if let (Some(known), Some(found)) = (bridge.bond, bond)
             && known != found
@@ -161,7 +191,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn record_learned_servers(
+    fn record_learned_servers(
         &mut self,
         id: BridgeId,
         peer: ClusterId,
@@ -176,12 +206,7 @@ impl Machine {
     }
 
     /// Records which remote proxy an import consumes from.
-    pub(super) fn bind_import(
-        &mut self,
-        id: BridgeId,
-        remote: &Name,
-        at: (ClusterId, ProxyId),
-    ) -> Answer {
+    fn bind_import(&mut self, id: BridgeId, remote: &Name, at: (ClusterId, ProxyId)) -> Answer {
         let now = self.stamp;
         let own = self.bridge_mut(id)?.import_bindings.remove(remote);
         let others = self

@@ -12,6 +12,48 @@ use crate::planted::{Bug, planted};
 use crate::types::limits::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use crate::types::{ChannelId, Code, LaneId, Name, PayloadKey, Rejection, Timestamp};
 
+crate::machine::commands! { |machine, place|
+    SetSchedule { channel, name, definition, next, overdue } => {
+        run: {
+            machine.check_quota_of_schedule(*channel, name)?;
+            machine.set_schedule(place, *channel, name, (&**definition, None), *next, *overdue)
+        },
+        since: 15, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [Template(definition.template)],
+        best_effort: None,
+    }
+    PauseSchedule { channel, name, overdue } => {
+        run: machine.pause_schedule(*channel, name, *overdue),
+        since: 15, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    ResumeSchedule { channel, name, revision, next } => {
+        run: machine.resume_schedule(*channel, name, *revision, *next),
+        since: 15, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    RemoveSchedule { channel, name } => {
+        run: machine.remove_schedule(*channel, name),
+        since: 15, size: Small, page: None, protection: Ok(()), removes: Some(("cron rm", Removed::Schedule(*channel))),
+        stores: [], best_effort: None,
+    }
+    FireSchedule(firing) => {
+        run: machine.fire_schedule(place.payload_key(), firing),
+        since: 15, size: About(firing.publish.events.len()), page: None, protection: Ok(()), removes: None,
+        stores: [Events(firing.publish)], best_effort: None,
+    }
+    SetScheduleWithDeadline { channel, name, definition, next, overdue, deadline_ms } => {
+        run: {
+            machine.check_quota_of_schedule(*channel, name)?;
+            machine.set_schedule(place, *channel, name, (&**definition, Some(*deadline_ms)), *next, *overdue)
+        },
+        since: 16, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [Template(definition.template)],
+        best_effort: None,
+    }
+    RunSchedule { name, revision, publish } => {
+        run: machine.run_schedule(place.payload_key(), name, *revision, publish),
+        since: 16, size: About(publish.events.len()), page: None, protection: Ok(()), removes: None,
+        stores: [Events(*publish)], best_effort: None,
+    }
+}
+
 impl Machine {
     /// Refuses a firing that would fail whatever its event is, so that the leader need not log it.
     pub fn check_firing(&self, channel: &Channel, schedule: &Schedule) -> Result<(), Rejection> {
@@ -23,7 +65,7 @@ impl Machine {
         if channel.is_full() { Err(channel_full(channel)) } else { Ok(()) }
     }
 
-    pub(super) fn set_schedule(
+    fn set_schedule(
         &mut self,
         place: LogPosition,
         channel: ChannelId,
@@ -92,7 +134,7 @@ impl Machine {
         Ok(())
     }
 
-    pub(super) fn pause_schedule(
+    fn pause_schedule(
         &mut self,
         channel: ChannelId,
         name: &Name,
@@ -104,7 +146,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn resume_schedule(
+    fn resume_schedule(
         &mut self,
         channel: ChannelId,
         name: &Name,
@@ -122,13 +164,13 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn remove_schedule(&mut self, channel: ChannelId, name: &Name) -> Answer {
+    fn remove_schedule(&mut self, channel: ChannelId, name: &Name) -> Answer {
         let removed = self.schedules_mut().remove(&(channel, name.clone()));
         removed.map(|_| Reply::Done).ok_or_else(|| unknown_schedule(name))
     }
 
     /// Appends the event and stores the next time in one step, so no failover repeats or drops a time.
-    pub(super) fn fire_schedule(&mut self, key: PayloadKey, firing: &Firing) -> Answer {
+    fn fire_schedule(&mut self, key: PayloadKey, firing: &Firing) -> Answer {
         let Firing { name, publish, .. } = firing;
         let outdated = || changed_meanwhile(name);
         let channel = self.channel(publish.channel).ok_or_else(outdated)?;
@@ -173,7 +215,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn run_schedule(
+    fn run_schedule(
         &mut self,
         key: PayloadKey,
         name: &Name,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::qos::since_of_settings;
 use super::settle::Letter;
 use super::step::Answer;
 use crate::machine::old_rules::OldRule;
@@ -9,8 +10,16 @@ use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, Target};
 use crate::types::{ChannelId, Code, Name, ProxyId, QosSetting, Rejection};
 
+crate::machine::commands! { |machine, place|
+    SetDeadLetterChannel { proxy, channel, settings } => {
+        run: machine.set_dead_letter_channel(*proxy, channel, settings),
+        since: since_of_settings(settings).max(14), size: Small, page: None, protection: Ok(()),
+        removes: Some(("qos set", Removed::ByDefinition(Target::Proxy(*proxy)))), stores: [], best_effort: None,
+    }
+}
+
 impl Machine {
-    pub(super) fn set_dead_letter_channel(
+    fn set_dead_letter_channel(
         &mut self,
         id: ProxyId,
         name: &Name,

@@ -14,6 +14,25 @@ use crate::types::{
     ChannelId, Code, EventType, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits,
 };
 
+crate::machine::commands! { |machine, place|
+    ReplayLetters { channel, sequences, to } => {
+        run: machine.replay_dead_letters(*channel, sequences, *to, false),
+        since: 0, size: About(16 * sequences.range_count()), page: None, protection: Ok(()), removes: None,
+        stores: [Copies], best_effort: None,
+    }
+    DropLetters { channel, sequences } => {
+        run: machine.drop_dead_letters(*channel, sequences),
+        since: 0, size: About(16 * sequences.range_count()), page: None,
+        protection: machine.check_unprotected(*channel, "its dead letters cannot be dropped"),
+        removes: Some(("dead drop", Removed::Letters(*channel, sequences))), stores: [], best_effort: None,
+    }
+    ReplayLettersWithIds { channel, sequences, to } => {
+        run: machine.replay_dead_letters(*channel, sequences, *to, true),
+        since: 14, size: About(16 * sequences.range_count()), page: None, protection: Ok(()), removes: None,
+        stores: [Copies], best_effort: None,
+    }
+}
+
 /// A kept dead letter with its slot and type.
 type Letter = (Slot, Arc<EventType>, Arc<DeadLetter>);
 
@@ -32,7 +51,7 @@ struct Work {
 }
 
 impl Machine {
-    pub(super) fn replay_dead_letters(
+    fn replay_dead_letters(
         &mut self,
         id: ChannelId,
         sequences: &SeqRanges,
@@ -62,7 +81,7 @@ impl Machine {
         Ok(Reply::Letters(work.runs))
     }
 
-    pub(super) fn drop_dead_letters(&mut self, id: ChannelId, sequences: &SeqRanges) -> Answer {
+    fn drop_dead_letters(&mut self, id: ChannelId, sequences: &SeqRanges) -> Answer {
         self.check_dead_letter_request(id, sequences)?;
         let mut work = Work::default();
         for seq in sequences.iter().flat_map(|range| range.first..=range.last) {

@@ -6,14 +6,52 @@ use super::qos::check_qos;
 use super::step::Answer;
 use super::subjects::{check_channel_qos, check_proxy_qos};
 use super::subscribe::check_types;
+use super::system;
 use crate::machine::capacity::commonest_prefix;
 use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, Proxy, Reply};
 use crate::types::{
-    ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, QosKey, Rejection,
-    SeqRange, Side, Start, Subscription, limits,
+    ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, QosKey, QuotaResource,
+    Rejection, SeqRange, Side, Start, Subscription, limits,
 };
+
+crate::machine::commands! { |machine, place|
+    CreateChannel { name, qos } => {
+        run: {
+            machine.check_quota_of_channel(name)?;
+            machine.create_channel(name, qos)
+        },
+        since: qos.since(), size: Small, page: None, protection: system::check_name(name), removes: None, stores: [],
+        best_effort: None,
+    }
+    DeleteChannel { channel } => {
+        run: machine.delete_channel(*channel),
+        since: 0, size: Small, page: None,
+        protection: system::check_removal(*channel)
+            .and_then(|()| machine.check_unprotected(*channel, "it cannot be removed")),
+        removes: Some(("channel rm", Removed::Channel(*channel))), stores: [], best_effort: None,
+    }
+    CreateProxy { channel, name, start, admin, qos, types } => {
+        run: {
+            machine.check_quota_of_proxy(*channel, name, QuotaResource::Proxies)?;
+            let request = ProxyRequest { name, start: *start, admin: admin.as_ref(), qos, types };
+            machine.create_proxy(*channel, &request)
+        },
+        since: since_of_start(*start).unwrap_or(qos.since().max(types.since())), size: Small,
+        page: page_if(*start != Start::New, move |machine| machine.page_of_new_proxy(*channel, name, *start)),
+        protection: system::check_name(name), removes: None, stores: [], best_effort: None,
+    }
+    DeleteProxy { proxy } => {
+        run: machine.check_unbridged(*proxy).and_then(|()| machine.delete_proxy(*proxy)),
+        since: 0, size: Small, page: None, protection: machine.check_proxy_unprotected(*proxy, "be removed"),
+        removes: Some(("proxy rm", Removed::Proxies(std::slice::from_ref(proxy)))), stores: [], best_effort: None,
+    }
+    TrimHistory { channels } => {
+        run: machine.trim_history(channels),
+        since: 0, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
 
 /// The arguments of a request to create a proxy.
 pub(super) struct ProxyRequest<'a> {
@@ -25,7 +63,7 @@ pub(super) struct ProxyRequest<'a> {
 }
 
 impl Machine {
-    pub(super) fn create_channel(&mut self, name: &Name, qos: &Qos) -> Answer {
+    fn create_channel(&mut self, name: &Name, qos: &Qos) -> Answer {
         check_qos(qos, Level::Channel, &format!("channel '{name}'"))?;
         check_channel_qos(name, qos)?;
         if name.as_str().ends_with(limits::DEAD_LETTER_SUFFIX) {
@@ -158,7 +196,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn trim_history(&mut self, channels: &[ChannelId]) -> Answer {
+    fn trim_history(&mut self, channels: &[ChannelId]) -> Answer {
         for id in channels {
             if let Some(channel) = self.channels.get_mut(id) {
                 Arc::make_mut(channel).sweep(self.stamp);
@@ -250,4 +288,9 @@ pub(super) fn check_proxy_limit(channel: &Channel) -> Result<(), Rejection> {
         );
     }
     Ok(())
+}
+
+/// The version of a command with the start `last:N`, whatever else it has.
+pub(super) fn since_of_start(start: Start) -> Option<u16> {
+    start.last_count().map(|_| 17)
 }

@@ -6,11 +6,22 @@ use std::sync::Arc;
 use super::step::Answer;
 use crate::machine::rejections::unknown_channel;
 use crate::machine::{Channel, Machine, Reply, Settled};
-use crate::types::{ChannelId, Code, Name, Outcome, Rejection, Seq, SeqRanges, limits};
+use crate::types::{
+    ChannelId, Code, Name, Outcome, QosKey, Rejection, Seq, SeqRanges, advice, limits,
+};
+
+crate::machine::commands! { |machine, place|
+    EraseEvents { channel, sequences, is_by_key } => {
+        run: machine.erase_events(*channel, sequences),
+        since: 18, size: Encoded, page: page_if(true, move |machine| machine.page_to_erase(*channel, sequences)),
+        protection: machine.check_erasure(*channel, *is_by_key),
+        removes: Some(("events erase", Removed::Events(*channel))), stores: [], best_effort: None,
+    }
+}
 
 impl Channel {
     /// Those of `named` that have a payload. `None` if the command names too many.
-    pub(super) fn erasable(&self, named: &SeqRanges) -> Option<Vec<Seq>> {
+    fn erasable(&self, named: &SeqRanges) -> Option<Vec<Seq>> {
         let count = named.iter().fold(0_u64, |sum, range| sum.saturating_add(range.len()));
         let seqs = named.iter().flat_map(|range| range.first..=range.last);
         (count <= limits::PAGE_EVENTS).then(|| seqs.filter(|seq| self.has_payload(*seq)).collect())
@@ -18,7 +29,7 @@ impl Channel {
 }
 
 impl Machine {
-    pub(super) fn erase_events(&mut self, id: ChannelId, named: &SeqRanges) -> Answer {
+    fn erase_events(&mut self, id: ChannelId, named: &SeqRanges) -> Answer {
         let channel = self.channel(id).ok_or_else(unknown_channel)?;
         let too_many = || Rejection::new(Code::BadRequest, "the command erases too many events");
         let sequences = SeqRanges::from_iter(channel.erasable(named).ok_or_else(too_many)?);
@@ -40,6 +51,41 @@ impl Machine {
         self.delete_texts_about(id);
         self.touched.insert(id);
         Ok(Reply::Settled(Settled { settled: sequences.count(), ..Settled::default() }))
+    }
+
+    /// Dead letters have the protection and the `allow_erasure` of the channel that they come from.
+    fn check_erasure(&self, id: ChannelId, is_by_key: bool) -> Result<(), Rejection> {
+        let Some(channel) = self.channel(id) else { return Ok(()) };
+        if channel.is_system() || channel.admission().best_effort {
+            return super::append::check_ordinary(channel);
+        }
+        let origin = self.origin_of_letters(channel.name()).unwrap_or(channel);
+        if is_by_key && QosKey::ALLOW_ERASURE.resolve(&[origin.qos()]) != 0 {
+            return Ok(());
+        }
+        let what = if is_by_key {
+            "its events cannot be erased"
+        } else {
+            "a filter cannot erase its events"
+        };
+        let checked =
+            [origin.id(), id].into_iter().try_for_each(|id| self.check_unprotected(id, what));
+        checked.map_err(|why| {
+            if !is_by_key || !origin.is_ordinary() {
+                return why;
+            }
+            why.hint(format!(
+                "to permit erasures by key, run {}",
+                advice!(allow_erasure, origin.name())
+            ))
+        })
+    }
+
+    /// The first of the events to erase that lies in a sealed page.
+    fn page_to_erase(&self, id: ChannelId, named: &SeqRanges) -> Option<(ChannelId, Seq)> {
+        let channel = self.channel(id)?;
+        let mut seqs = channel.erasable(named)?.into_iter();
+        Some((id, seqs.find(|seq| channel.sealed_at(*seq).is_some())?))
     }
 
     /// The channel whose dead letters this one holds, if it exists.

@@ -1,13 +1,21 @@
 //! The transaction that takes effect only if some keys have not changed since the leader looked them up.
 
 use crate::machine::{
-    Expectation, Machine, Publish, Transact, TransactionRefused, TransactionResult, events,
+    Expectation, Machine, Publish, Reply, Transact, TransactionRefused, TransactionResult, events,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{DedupKey, PayloadKey};
 
+crate::machine::commands! { |machine, place|
+    TransactIf(transact, expectations) => {
+        run: Ok(Reply::Transacted(machine.transact_if(place.payload_key(), transact, expectations))),
+        since: 18, size: Encoded, page: None, protection: Ok(()), removes: None,
+        stores: [Events(transact.publishes), Hashes], best_effort: None,
+    }
+}
+
 impl Machine {
-    pub(super) fn transact_if(
+    fn transact_if(
         &mut self,
         key: PayloadKey,
         transact: &Transact,

@@ -7,24 +7,18 @@ use std::sync::Arc;
 
 use crate::leases::{FailedAttempts, Failure};
 use crate::machine::old_rules::OldRule;
-use crate::machine::{Command, Machine, Proxy};
+use crate::machine::{Command, Machine, Proxy, Removed};
 use crate::types::ProxyId;
 
 impl Machine {
     /// The proxies that have such a text, and whose jobs or dead letters the command removes.
-    pub(in crate::machine) fn failure_texts_at_stake(
-        &self,
-        command: &Command,
-    ) -> BTreeSet<ProxyId> {
-        let mut proxies: BTreeSet<ProxyId> = match command {
-            Command::Purge { proxy, .. } => [*proxy].into(),
-            Command::CancelSubject { channel, .. }
-            | Command::CancelPending { channel, .. }
-            | Command::EraseEvents { channel, .. } => {
-                self.proxies(*channel).map(Proxy::id).collect()
-            }
-            Command::DropLetters { channel, sequences } => {
-                let Some(channel) = self.channel(*channel) else { return BTreeSet::new() };
+    pub(super) fn failure_texts_at_stake(&self, command: &Command) -> BTreeSet<ProxyId> {
+        let Some((_, removed)) = command.facts().removes else { return BTreeSet::new() };
+        let mut proxies: BTreeSet<ProxyId> = match removed {
+            Removed::Pending(proxy) => [proxy].into(),
+            Removed::Events(channel) => self.proxies(channel).map(Proxy::id).collect(),
+            Removed::Letters(channel, sequences) => {
+                let Some(channel) = self.channel(channel) else { return BTreeSet::new() };
                 let letters = sequences.iter().flat_map(|range| {
                     channel
                         .dead_letters_from(range.first)
@@ -32,12 +26,19 @@ impl Machine {
                 });
                 letters.map(|(_, letter)| letter.proxy).collect()
             }
-            Command::DeleteChannel { channel } => {
+            Removed::Channel(channel) => {
                 let letters =
-                    self.channel(*channel).into_iter().flat_map(|of| of.dead_letters_from(0));
+                    self.channel(channel).into_iter().flat_map(|of| of.dead_letters_from(0));
                 letters.map(|(_, letter)| letter.proxy).collect()
             }
-            _ => return BTreeSet::new(),
+            Removed::Admin(..)
+            | Removed::Proxies(_)
+            | Removed::Unreadable(_)
+            | Removed::Schedule(_)
+            | Removed::Rights(_)
+            | Removed::ByDefinition(_)
+            | Removed::ByQuota(_)
+            | Removed::ByBridge(_) => return BTreeSet::new(),
         };
         let has_text = |totals: &FailedAttempts| matches!(totals.latest, Failure::Reported(_));
         proxies.retain(|id| {

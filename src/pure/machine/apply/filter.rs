@@ -6,14 +6,37 @@ use super::qos::ResolvedTarget;
 use super::settle::cut;
 use super::step::Answer;
 use super::subscribe::check_filter_length;
+use super::system;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{FilterResults, Machine, Proxy, Reply, SettlePart, Target, Unwanted};
 use crate::types::{
     Code, FilterError, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits,
 };
 
+crate::machine::commands! { |machine, place|
+    SetFilter { target, filter } => {
+        run: machine.set_filter(target, filter.as_deref()),
+        since: 13, size: Small, page: None, protection: system::check_target(target),
+        removes: Some(("filter set", Removed::ByDefinition(target.clone()))), stores: [], best_effort: None,
+    }
+    SettleFiltered(results) => {
+        run: machine.settle_filtered(results),
+        since: 13, size: Encoded,
+        page: page_if(!results.dead_letters.is_empty(), move |machine| {
+            results.dead_letters.iter().find_map(|(seq, _)| machine.first_sealed(results.proxy, SeqRange::one(*seq)))
+        }),
+        protection: Ok(()), removes: None, stores: [Copies, FailureTexts],
+        best_effort: Some(Target::Proxy(results.proxy)),
+    }
+    SettleUnwanted(unwanted) => {
+        run: machine.settle_unwanted(unwanted),
+        since: 14, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [],
+        best_effort: Some(Target::Channel(unwanted.channel)),
+    }
+}
+
 impl Machine {
-    pub(super) fn set_filter(&mut self, target: &Target, filter: Option<&str>) -> Answer {
+    fn set_filter(&mut self, target: &Target, filter: Option<&str>) -> Answer {
         let ResolvedTarget { channel, side, .. } = self.find(target)?;
         check_filter_length(filter.map(str::trim))?;
         let types = match target {
@@ -34,7 +57,7 @@ impl Machine {
         Ok(self.target_changed(target, channel, side))
     }
 
-    pub(super) fn settle_filtered(&mut self, results: &FilterResults) -> Answer {
+    fn settle_filtered(&mut self, results: &FilterResults) -> Answer {
         let proxy = self.proxies.get_mut(&results.proxy).ok_or_else(unknown_proxy)?;
         if proxy.filter.marks.is_none_or(|marks| marks.revision != results.revision) {
             return Ok(Reply::Done);
@@ -58,7 +81,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn settle_unwanted(&mut self, unwanted: &Unwanted) -> Answer {
+    fn settle_unwanted(&mut self, unwanted: &Unwanted) -> Answer {
         let proxies = self.check_unchanged(unwanted).ok_or_else(|| {
             Rejection::new(Code::UnknownProxy, "one of the proxies has changed or is gone")
                 .hint("settle for each of them separately")

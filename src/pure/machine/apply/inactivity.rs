@@ -6,8 +6,20 @@ use super::step::Answer;
 use crate::machine::{Machine, Reply};
 use crate::types::ProxyId;
 
+crate::machine::commands! { |machine, place|
+    MarkActive { proxies } => {
+        run: machine.mark_active(proxies),
+        since: 0, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    ExpireProxies { proxies } => {
+        run: machine.expire_proxies(proxies),
+        since: 0, size: Encoded, page: None, protection: Ok(()),
+        removes: Some(("inactivity_expiry", Removed::Proxies(proxies))), stores: [], best_effort: None,
+    }
+}
+
 impl Machine {
-    pub(super) fn mark_active(&mut self, proxies: &[ProxyId]) -> Answer {
+    fn mark_active(&mut self, proxies: &[ProxyId]) -> Answer {
         let now = self.stamp;
         for id in proxies {
             if let Some(proxy) = self.proxies.get_mut(id) {
@@ -19,7 +31,7 @@ impl Machine {
 
     /// Deletes those of the proxies that the replicated state shows as inactive, whatever the
     /// leader assumed.
-    pub(super) fn expire_proxies(&mut self, proxies: &[ProxyId]) -> Answer {
+    fn expire_proxies(&mut self, proxies: &[ProxyId]) -> Answer {
         let mut expired = Vec::new();
         for id in proxies {
             let Some(proxy) =

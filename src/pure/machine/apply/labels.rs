@@ -9,8 +9,15 @@ use crate::machine::{Machine, Reply};
 use crate::types::limits::{LABEL_BYTES_MAX, LABEL_KEY_BYTES_MAX, LABELS_MAX};
 use crate::types::{ChannelId, Code, Rejection};
 
+crate::machine::commands! { |machine, place|
+    ChangeLabels { channel, changes } => {
+        run: machine.change_labels(*channel, changes),
+        since: 14, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 impl Machine {
-    pub(super) fn change_labels(
+    fn change_labels(
         &mut self,
         id: ChannelId,
         changes: &BTreeMap<String, Option<String>>,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::step::{Answer, LogPosition};
+use super::system;
 use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_lane};
 use crate::machine::{
@@ -13,8 +14,50 @@ use crate::types::{
     ChannelId, Code, LaneId, LaneQos, Name, Opener, QosKey, Rejection, Side, limits,
 };
 
+crate::machine::commands! { |machine, place|
+    OpenLane { channel, target, opener, admin } => {
+        run: {
+            let asked = Opening { target, opener: *opener, admin: admin.as_ref(), limit_checked: false, user: None };
+            machine.open_lane(place, *channel, &asked)
+        },
+        since: 0, size: Small, page: None, protection: system::check_side(*channel, Side::Supplier), removes: None,
+        stores: [], best_effort: None,
+    }
+    ExpireLanes { lanes } => {
+        run: machine.expire_lanes(lanes),
+        since: 0, size: About(12 * lanes.len()), page: None, protection: Ok(()), removes: None, stores: [],
+        best_effort: None,
+    }
+    SkipSequences { lane, epoch, through } => {
+        run: machine.skip_sequences(*lane, *epoch, *through),
+        since: 0, size: Small, page: None, protection: Ok(()), removes: None, stores: [],
+        best_effort: Some(Target::Lane(*lane)),
+    }
+    OpenSeatedLane { channel, target, opener, admin } => {
+        run: {
+            let asked = Opening { target, opener: *opener, admin: admin.as_ref(), limit_checked: true, user: None };
+            machine.open_lane(place, *channel, &asked)
+        },
+        since: 0, size: Small, page: None, protection: system::check_side(*channel, Side::Supplier), removes: None,
+        stores: [], best_effort: None,
+    }
+    OpenOwnedLane { channel, target, opener, admin, owner, limit_checked, takes_over } => {
+        run: {
+            let user = Some(OpeningUser { name: owner, takes_over: *takes_over });
+            let (opener, admin, limit_checked) = (*opener, admin.as_ref(), *limit_checked);
+            machine.open_lane(place, *channel, &Opening { target, opener, admin, limit_checked, user })
+        },
+        since: 13, size: Small, page: None, protection: system::check_side(*channel, Side::Supplier), removes: None,
+        stores: [], best_effort: None,
+    }
+    CloseLane { lane, epoch } => {
+        run: machine.close_lane(*lane, *epoch),
+        since: 16, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 /// The arguments of a request to open a lane.
-pub(super) struct Opening<'a> {
+struct Opening<'a> {
     pub target: &'a LaneTarget,
     pub opener: Opener,
     pub admin: Option<&'a Name>,
@@ -26,19 +69,14 @@ pub(super) struct Opening<'a> {
 
 /// A user who asks for a lane.
 #[derive(Clone, Copy)]
-pub(super) struct OpeningUser<'a> {
+struct OpeningUser<'a> {
     pub name: &'a Name,
     /// It may open lanes that are not its own.
     pub takes_over: bool,
 }
 
 impl Machine {
-    pub(super) fn open_lane(
-        &mut self,
-        place: LogPosition,
-        channel: ChannelId,
-        asked: &Opening,
-    ) -> Answer {
+    fn open_lane(&mut self, place: LogPosition, channel: ChannelId, asked: &Opening) -> Answer {
         let found = self.channel(channel).ok_or_else(unknown_channel)?;
         if found.is_dead_letters() {
             return Err(Rejection::new(
@@ -223,7 +261,7 @@ impl Machine {
         Ok(opened(lane))
     }
 
-    pub(super) fn skip_sequences(&mut self, id: LaneId, epoch: u32, through: u64) -> Answer {
+    fn skip_sequences(&mut self, id: LaneId, epoch: u32, through: u64) -> Answer {
         let lane = self.lanes.get_mut(&id).ok_or_else(unknown_lane)?;
         if epoch != lane.epoch() {
             return Err(fenced(lane, epoch));
@@ -237,14 +275,14 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn close_lane(&mut self, id: LaneId, epoch: u32) -> Answer {
+    fn close_lane(&mut self, id: LaneId, epoch: u32) -> Answer {
         if self.lane(id).is_some_and(|lane| lane.epoch() == epoch && lane.is_plain()) {
             self.forget_lanes(&[id]);
         }
         Ok(Reply::Done)
     }
 
-    pub(super) fn expire_lanes(&mut self, lanes: &[LaneId]) -> Answer {
+    fn expire_lanes(&mut self, lanes: &[LaneId]) -> Answer {
         let now = self.stamp;
         let idle = |id: &&LaneId| self.lane(**id).is_some_and(|lane| lane.is_idle(now));
         let idle: Vec<LaneId> = lanes.iter().filter(idle).copied().collect();

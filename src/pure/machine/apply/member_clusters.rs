@@ -14,8 +14,47 @@ use crate::types::{
     limits,
 };
 
+crate::machine::commands! { |machine, place|
+    AddCluster(member) => {
+        run: machine.add_cluster(member),
+        since: 0, size: Small, page: None, protection: Ok(()), removes: None, stores: [Credentials(member.token)],
+        best_effort: None,
+    }
+    RemoveCluster { name } => {
+        run: machine.remove_cluster(name),
+        since: 0, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    BindCluster { name, cluster } => {
+        run: machine.bind_cluster(name, *cluster),
+        since: 0, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    SeeCluster { speaker, report } => {
+        run: machine.record_report(speaker, report),
+        since: 0, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [Credentials(*speaker)],
+        best_effort: None,
+    }
+    PermitCluster { name, publish, consume } => {
+        run: machine.permit_cluster(name, publish.as_ref(), consume.as_ref()),
+        since: 0, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    RotateCluster { name, token, overlap_ms } => {
+        run: machine.rotate_cluster(name, *token, *overlap_ms),
+        since: 15, size: Small, page: None, protection: Ok(()), removes: None, stores: [Credentials(*token)],
+        best_effort: None,
+    }
+    PermitRelay { name, relay } => {
+        run: machine.permit_relay(name, *relay),
+        since: 15, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    ForgetBridge { lanes, reporter } => {
+        run: machine.forget_bridge(lanes, reporter.as_ref()),
+        since: 16, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [Credentials(*reporter)],
+        best_effort: None,
+    }
+}
+
 impl Machine {
-    pub(super) fn add_cluster(&mut self, member: &MemberCluster) -> Answer {
+    fn add_cluster(&mut self, member: &MemberCluster) -> Answer {
         let name = &member.name;
         if self.member_clusters.contains_key(name) || self.member_cluster(&member.token).is_some() {
             return Err(Rejection::new(
@@ -48,7 +87,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn permit_cluster(
+    fn permit_cluster(
         &mut self,
         name: &Name,
         publish: Option<&ChannelSet>,
@@ -66,12 +105,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn rotate_cluster(
-        &mut self,
-        name: &Name,
-        token: TokenDigest,
-        overlap_ms: u64,
-    ) -> Answer {
+    fn rotate_cluster(&mut self, name: &Name, token: TokenDigest, overlap_ms: u64) -> Answer {
         let old = self.member_clusters.get(name).ok_or_else(|| unknown_cluster(name))?.token;
         // A repeated request must not end or extend the overlap.
         if old == token {
@@ -89,7 +123,7 @@ impl Machine {
         self.put_member_extras(name, MemberExtras { previous, ..self.member_extras(name) })
     }
 
-    pub(super) fn permit_relay(&mut self, name: &Name, relay: bool) -> Answer {
+    fn permit_relay(&mut self, name: &Name, relay: bool) -> Answer {
         self.member_clusters.get(name).ok_or_else(|| unknown_cluster(name))?;
         self.put_member_extras(name, MemberExtras { relay, ..self.member_extras(name) })
     }
@@ -103,7 +137,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn remove_cluster(&mut self, name: &Name) -> Answer {
+    fn remove_cluster(&mut self, name: &Name) -> Answer {
         self.member_extras.remove(name);
         let removed = self.member_clusters.remove(name);
         let token = removed.as_ref().map(|member| member.token);
@@ -117,11 +151,7 @@ impl Machine {
         }
     }
 
-    pub(super) fn forget_bridge(
-        &mut self,
-        lanes: &[LaneId],
-        reporter: Option<&ReporterId>,
-    ) -> Answer {
+    fn forget_bridge(&mut self, lanes: &[LaneId], reporter: Option<&ReporterId>) -> Answer {
         self.forget_lanes(lanes);
         let Some(reporter) = reporter else { return Ok(Reply::Done) };
         self.cluster_reports.remove(reporter);
@@ -153,7 +183,7 @@ impl Machine {
 
     /// Stores a cluster's report. Beyond the limit the oldest report is dropped, those of members
     /// last.
-    pub(super) fn record_report(&mut self, reporter: &ReporterId, report: &Bytes) -> Answer {
+    fn record_report(&mut self, reporter: &ReporterId, report: &Bytes) -> Answer {
         if report.len() > limits::CLUSTER_REPORT_BYTES_MAX {
             let message = format!("a report of {} bytes about a cluster", report.len());
             return Err(Rejection::new(Code::BadRequest, message));
@@ -178,7 +208,7 @@ impl Machine {
     }
 
     /// Binds a member to a cluster id; `None` lets the next id that it reports bind.
-    pub(super) fn bind_cluster(&mut self, name: &Name, cluster: Option<ClusterId>) -> Answer {
+    fn bind_cluster(&mut self, name: &Name, cluster: Option<ClusterId>) -> Answer {
         let member = self.member_clusters.get(name).ok_or_else(|| unknown_cluster(name))?;
         if let (Some(known), Some(other)) = (member.cluster, cluster)
             && known != other

@@ -18,6 +18,21 @@ use crate::types::{
     Rejection, Seq, SeqRanges, Timestamp,
 };
 
+crate::machine::commands! { |machine, place|
+    StartMove { channel, end, spec } => {
+        run: machine.start_move(*channel, *end, spec),
+        since: 15, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+    AdvanceMove { channel, id } => {
+        run: machine.advance_move(*channel, *id),
+        since: 15, size: Small, page: None, protection: Ok(()), removes: None, stores: [Copies], best_effort: None,
+    }
+    CancelMove { channel, id } => {
+        run: machine.cancel_move(*channel, *id),
+        since: 15, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 /// Move tasks that a cluster remembers. Beyond that it forgets the oldest that has ended.
 const MOVE_TASKS_MAX: usize = 1000;
 /// Hours after which a move task fails.
@@ -54,7 +69,7 @@ impl Machine {
         tasks.map(|task| state_hash::of_value(HashKind::MoveTask, &task)).fold(0, u64::wrapping_add)
     }
 
-    pub(super) fn start_move(&mut self, channel: ChannelId, end: Seq, spec: &MoveSpec) -> Answer {
+    fn start_move(&mut self, channel: ChannelId, end: Seq, spec: &MoveSpec) -> Answer {
         let own = self.move_tasks_of(channel, &spec.source.proxy);
         if own.iter().any(|task| task.spec == *spec) {
             return Ok(Reply::Done);
@@ -97,7 +112,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn cancel_move(&mut self, channel: ChannelId, id: u64) -> Answer {
+    fn cancel_move(&mut self, channel: ChannelId, id: u64) -> Answer {
         let index = self.move_task_index(channel, id);
         if let Some(index) = index.filter(|index| is_running(&self.move_tasks[*index])) {
             Arc::make_mut(&mut self.move_tasks)[index].state = MoveState::Cancelled;
@@ -105,7 +120,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn advance_move(&mut self, channel: ChannelId, id: u64) -> Answer {
+    fn advance_move(&mut self, channel: ChannelId, id: u64) -> Answer {
         let Some(index) = self.move_task_index(channel, id) else { return Ok(Reply::Done) };
         let mut task = self.move_tasks[index].clone();
         if is_running(&task) && task.due <= self.stamp {

@@ -1,4 +1,4 @@
-//! The commands that seal, load and copy from pages, and the rule for which other commands need a page.
+//! The commands that seal, load and copy from pages, and the refusal of other commands that need a sealed page.
 
 use std::sync::Arc;
 
@@ -10,9 +10,26 @@ use crate::machine::rejections::unknown_channel;
 use crate::machine::{Channel, Command, Machine, Page, Publish, RecordCopies, Reply, events};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Code, Event, EventBytes, LaneId, Outcome, PayloadKey, ProxyId, Rejection, Seq,
+    ChannelId, Code, Event, EventBytes, LaneId, Name, PayloadKey, ProxyId, Rejection, Seq,
     SeqRange, SeqRanges, Start, Timestamp, limits,
 };
+
+crate::machine::commands! { |machine, place|
+    SealPage { channel, range, keep, records } => {
+        run: machine.seal_page(place.payload_key(), (*channel, *range), keep, records.as_deref()),
+        since: 17, size: About(records.as_ref().map_or(0, |records| records.events.len())), page: None,
+        protection: Ok(()), removes: None, stores: [Hashes(*records)], best_effort: None,
+    }
+    LoadPage { channel, first, records } => {
+        run: machine.load_page(*channel, *first, records),
+        since: 17, size: About(records.len()), page: None, protection: Ok(()), removes: None, stores: [Hashes(*records)],
+        best_effort: None,
+    }
+    CopyRecords(copies) => {
+        run: machine.copy_records(copies),
+        since: 18, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [Hashes], best_effort: None,
+    }
+}
 
 impl Channel {
     /// The command that seals a range: with its records, unless it is a loaded page.
@@ -38,20 +55,6 @@ impl Channel {
     }
 }
 
-impl Command {
-    /// Whether [`Machine::page_needed_by`] can have an answer. It spares other commands a read of the state.
-    pub fn may_need_page(&self) -> bool {
-        self.changes_with_version_15()
-            || matches!(
-                self,
-                Command::Redefine(_)
-                    | Command::StartEvents { .. }
-                    | Command::GiveUpLost { .. }
-                    | Command::EraseEvents { .. }
-            )
-    }
-}
-
 impl Machine {
     /// All pages, sealed or loaded, each with its channel.
     pub fn pages(&self) -> impl Iterator<Item = (ChannelId, &Page)> {
@@ -59,7 +62,7 @@ impl Machine {
             .flat_map(|channel| channel.slots.pages.all().map(move |page| (channel.id(), page)))
     }
 
-    pub(super) fn seal_page(
+    fn seal_page(
         &mut self,
         key: PayloadKey,
         (id, range): (ChannelId, SeqRange),
@@ -94,7 +97,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn load_page(&mut self, id: ChannelId, first: Seq, records: &[u8]) -> Answer {
+    fn load_page(&mut self, id: ChannelId, first: Seq, records: &[u8]) -> Answer {
         let channel = self.channels.get_mut(&id).ok_or_else(unknown_channel)?;
         if channel.sealed_at(first).is_none() {
             return Ok(Reply::Done);
@@ -110,7 +113,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn copy_records(&mut self, copies: &RecordCopies) -> Answer {
+    fn copy_records(&mut self, copies: &RecordCopies) -> Answer {
         let channel = self.channels.get_mut(&copies.channel).ok_or_else(unknown_channel)?;
         Arc::make_mut(channel).slots.copy(copies, self.stamp);
         Ok(Reply::Done)
@@ -119,55 +122,27 @@ impl Machine {
     /// A channel and a sequence in a sealed page whose records the command needs, if there is one. The
     /// machine refuses such a command, so the leader loads the page first.
     pub fn page_needed_by(&self, command: &Command) -> Option<(ChannelId, Seq)> {
-        let channel_of = |proxy: &ProxyId| self.channel(self.proxy(*proxy)?.channel());
-        let of_start = |channel: &Channel, start: &Start| {
-            Some((channel.id(), channel.page_of_start(self.calendar().log_start(*start))?))
-        };
-        match command {
-            Command::CreateProxy { channel, name, start, .. }
-            | Command::CreateWebhookProxy { channel, name, start, .. } => of_start(
-                self.channel(*channel).filter(|channel| channel.proxy(name).is_none())?,
-                start,
-            ),
-            Command::Seek { proxy, start } => of_start(channel_of(proxy)?, start),
-            Command::Redefine(parts) => parts.0.iter().find_map(|part| self.page_needed_by(part)),
-            Command::Settle(settle) => {
-                let parts =
-                    settle.parts.iter().filter(|part| part.outcome == Outcome::DeadLettered);
-                let mut ranges = parts.flat_map(|part| part.sequences.iter());
-                ranges.find_map(|range| self.first_sealed(settle.proxy, range))
-            }
-            Command::SettleFiltered(results) => (results.dead_letters.iter())
-                .find_map(|(seq, _)| self.first_sealed(results.proxy, SeqRange::one(*seq))),
-            Command::StartEvents { channel, sequences } => {
-                let channel = self.channel(*channel)?;
-                let is_delayed =
-                    |seq| channel.slot(seq).is_some_and(|slot| slot.mark.start > self.stamp);
-                let mut seqs = sequences.iter().copied();
-                Some((
-                    channel.id(),
-                    seqs.find(|seq| channel.sealed_at(*seq).is_some() && is_delayed(*seq))?,
-                ))
-            }
-            Command::EraseEvents { channel, sequences, .. } => {
-                let channel = self.channel(*channel)?;
-                let mut seqs = channel.erasable(sequences)?.into_iter();
-                Some((channel.id(), seqs.find(|seq| channel.sealed_at(*seq).is_some())?))
-            }
-            Command::GiveUpLost { channel, sequences } => {
-                let sequences: SeqRanges = sequences.iter().collect();
-                let mut pages =
-                    self.channel(*channel)?.sealed_from(0).map(|sealed| sealed.page.range);
-                let is_partly_lost =
-                    |page: &SeqRange| (1..page.len()).contains(&sequences.within(*page).count());
-                Some((*channel, pages.find(is_partly_lost)?.first))
-            }
-            _ => None,
-        }
+        command.facts().page?(self)
+    }
+
+    /// The sealed page in which a start by time lies.
+    pub(super) fn page_of_start(&self, id: ChannelId, start: Start) -> Option<(ChannelId, Seq)> {
+        Some((id, self.channel(id)?.page_of_start(self.calendar().log_start(start))?))
+    }
+
+    /// The same, unless the channel has a proxy of this name.
+    pub(super) fn page_of_new_proxy(
+        &self,
+        id: ChannelId,
+        name: &Name,
+        start: Start,
+    ) -> Option<(ChannelId, Seq)> {
+        let is_new = self.channel(id)?.proxy(name).is_none();
+        self.page_of_start(id, start).filter(|_| is_new)
     }
 
     /// The first event of a range that is pending for the proxy and has no record in memory.
-    fn first_sealed(&self, id: ProxyId, range: SeqRange) -> Option<(ChannelId, Seq)> {
+    pub(super) fn first_sealed(&self, id: ProxyId, range: SeqRange) -> Option<(ChannelId, Seq)> {
         if planted(Bug::SealedLetterDropped) {
             return None;
         }

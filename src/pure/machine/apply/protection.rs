@@ -4,42 +4,14 @@
 
 use crate::machine::{Channel, Command, Machine, Proxy};
 use crate::types::{
-    BridgeId, ChannelId, Code, Direction, Name, ProxyId, QosKey, Rejection, Side, Start, Timestamp,
-    advice,
+    BridgeId, ChannelId, Code, Name, ProxyId, QosKey, Rejection, Side, Start, Timestamp, advice,
 };
 
 impl Machine {
-    /// Refuses a command that would remove a protected channel, or remove or purge one of its proxies.
-    /// What does not exist is left for the command to report.
+    /// Refuses a command that would remove a protected channel, remove or purge one of its proxies, or
+    /// change what is fixed about `@system`. What does not exist is left for the command to report.
     pub fn check_protection(&self, command: &Command) -> Result<(), Rejection> {
-        match command {
-            Command::DeleteChannel { channel } => {
-                self.check_unprotected(*channel, "it cannot be removed")
-            }
-            Command::DropLetters { channel, .. } => {
-                self.check_unprotected(*channel, "its dead letters cannot be dropped")
-            }
-            Command::EraseEvents { channel, is_by_key, .. } => {
-                self.check_erasure(*channel, *is_by_key)
-            }
-            Command::DeleteProxy { proxy } => self.check_proxy_unprotected(*proxy, "be removed"),
-            Command::Purge { proxy, .. } => self.check_proxy_unprotected(*proxy, "be purged"),
-            Command::Seek { proxy, start } if self.seek_skips(*proxy, *start) => {
-                self.check_proxy_unprotected(*proxy, "seek past pending events")
-            }
-            Command::DeleteAdmin { channel, side: Side::Consumer, name } => {
-                self.proxies(*channel).filter(|proxy| proxy.admin() == name).try_for_each(|proxy| {
-                    self.check_proxy_unprotected(proxy.id(), "be removed with its admin")
-                })
-            }
-            Command::DeleteBridge { bridge } => self.check_exports_unprotected(*bridge, &|_| true),
-            Command::UpdateBridge { bridge, update } => {
-                let is_removed =
-                    |channel: &Name| update.removed.contains(&(Direction::Export, channel.clone()));
-                self.check_exports_unprotected(*bridge, &is_removed)
-            }
-            _ => Ok(()),
-        }
+        command.handler().protection(command, self)
     }
 
     /// Refuses the removal of `CHANNEL.dead` while `CHANNEL` is protected. Only the leader checks this,
@@ -47,34 +19,6 @@ impl Machine {
     pub fn check_origin_unprotected(&self, name: &Name) -> Result<(), Rejection> {
         let Some(origin) = self.origin_of_letters(name) else { return Ok(()) };
         self.check_unprotected(origin.id(), &format!("'{name}' cannot be removed"))
-    }
-
-    /// Dead letters have the protection and the `allow_erasure` of the channel that they come from.
-    fn check_erasure(&self, id: ChannelId, is_by_key: bool) -> Result<(), Rejection> {
-        let Some(channel) = self.channel(id) else { return Ok(()) };
-        if channel.is_system() || channel.admission().best_effort {
-            return super::append::check_ordinary(channel);
-        }
-        let origin = self.origin_of_letters(channel.name()).unwrap_or(channel);
-        if is_by_key && QosKey::ALLOW_ERASURE.resolve(&[origin.qos()]) != 0 {
-            return Ok(());
-        }
-        let what = if is_by_key {
-            "its events cannot be erased"
-        } else {
-            "a filter cannot erase its events"
-        };
-        let checked =
-            [origin.id(), id].into_iter().try_for_each(|id| self.check_unprotected(id, what));
-        checked.map_err(|why| {
-            if !is_by_key || !origin.is_ordinary() {
-                return why;
-            }
-            why.hint(format!(
-                "to permit erasures by key, run {}",
-                advice!(allow_erasure, origin.name())
-            ))
-        })
     }
 
     /// Refuses an event of a user with only the right `append`, if the channel's settings let it replace or
@@ -113,7 +57,11 @@ impl Machine {
         self.channels().any(Channel::has_loss_protection)
     }
 
-    fn check_unprotected(&self, id: ChannelId, consequence: &str) -> Result<(), Rejection> {
+    pub(super) fn check_unprotected(
+        &self,
+        id: ChannelId,
+        consequence: &str,
+    ) -> Result<(), Rejection> {
         let Some(channel) = self.channel(id) else { return Ok(()) };
         let keys = [QosKey::DELETION_PROTECTION, QosKey::LOSS_PROTECTION];
         let Some(key) = keys.into_iter().find(|key| key.resolve(&[channel.qos()]) != 0) else {
@@ -126,7 +74,11 @@ impl Machine {
     }
 
     /// The private proxy of a subscriber without a name is not protected: it goes with its subscriber.
-    fn check_proxy_unprotected(&self, id: ProxyId, action: &str) -> Result<(), Rejection> {
+    pub(super) fn check_proxy_unprotected(
+        &self,
+        id: ProxyId,
+        action: &str,
+    ) -> Result<(), Rejection> {
         let Some(proxy) = self.proxy(id).filter(|proxy| !proxy.name().is_own()) else {
             return Ok(());
         };
@@ -136,7 +88,7 @@ impl Machine {
         )
     }
 
-    fn check_exports_unprotected(
+    pub(super) fn check_exports_unprotected(
         &self,
         id: BridgeId,
         is_removed: &dyn Fn(&Name) -> bool,
@@ -150,13 +102,31 @@ impl Machine {
             .try_for_each(|proxy| self.check_proxy_unprotected(proxy, "be removed with its export"))
     }
 
-    /// Whether a seek may skip a pending event. Those of a best-effort channel are not known here.
-    fn seek_skips(&self, id: ProxyId, start: Start) -> bool {
+    pub(super) fn check_admin_unprotected(
+        &self,
+        id: ChannelId,
+        side: Side,
+        name: &Name,
+    ) -> Result<(), Rejection> {
+        let mut own =
+            self.proxies(id).filter(|proxy| side == Side::Consumer && proxy.admin() == name);
+        own.try_for_each(|proxy| {
+            self.check_proxy_unprotected(proxy.id(), "be removed with its admin")
+        })
+    }
+
+    /// Only a seek that may skip a pending event is refused. Those of a best-effort channel are not known here.
+    pub(super) fn check_seek_unprotected(
+        &self,
+        id: ProxyId,
+        start: Start,
+    ) -> Result<(), Rejection> {
         let start = self.calendar().log_start(start);
         let channel = self.proxy(id).map(Proxy::channel).and_then(|id| self.channel(id));
-        channel.is_some_and(|channel| {
+        let skips = channel.is_some_and(|channel| {
             channel.admission().best_effort
                 || self.next_unsettled(id, 1).is_some_and(|first| first < channel.start_seq(start))
-        })
+        });
+        if skips { self.check_proxy_unprotected(id, "seek past pending events") } else { Ok(()) }
     }
 }

@@ -18,6 +18,14 @@ use crate::types::{
     Code, DedupKey, EventBytes, LaneQos, PayloadKey, QosKey, Rejection, Route, Seq, Timestamp,
 };
 
+crate::machine::commands! { |machine, place|
+    Publish(publish) => {
+        run: machine.publish(place.payload_key(), publish),
+        since: 0, size: About(publish.events.len()), page: None, protection: Ok(()), removes: None,
+        stores: [Events(*publish)], best_effort: Some(Target::Channel(publish.channel)),
+    }
+}
+
 impl Machine {
     /// Answers `Published` once the lane is known and not fenced, even if nothing was accepted.
     pub(super) fn publish(&mut self, key: PayloadKey, publish: &Publish) -> Answer {

@@ -5,12 +5,42 @@ use std::sync::Arc;
 use super::step::Answer;
 use super::subjects::check_start_times;
 use super::subscribe::check_types;
+use super::system;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_lane, unknown_proxy};
 use crate::machine::{Admin, Lane, Machine, Target};
 use crate::types::{
     ChannelId, Code, LaneId, Level, MemberCluster, Name, ProxyId, Qos, QosChange, QosKey,
     QosSetting, Rejection, Side, Subscription, limits,
 };
+
+crate::machine::commands! { |machine, place|
+    CreateAdmin { channel, side, name, qos, types } => {
+        run: machine.create_admin(*channel, *side, name, qos, types),
+        since: qos.since().max(types.since()), size: Small, page: None,
+        protection: system::check_side(*channel, *side).and_then(|()| system::check_name(name)), removes: None,
+        stores: [], best_effort: None,
+    }
+    DeleteAdmin { channel, side, name } => {
+        run: machine.delete_admin(*channel, *side, name),
+        since: 0, size: Small, page: None, protection: machine.check_admin_unprotected(*channel, *side, name),
+        removes: Some(("admin rm", Removed::Admin(*channel, *side, name))), stores: [], best_effort: None,
+    }
+    SetQos { target, changes } => {
+        run: machine.set_qos(target, &settings(changes)),
+        since: 0, size: Small, page: None, protection: Ok(()),
+        removes: Some(("qos set", Removed::ByDefinition(target.clone()))), stores: [], best_effort: None,
+    }
+    Suspend { target, suspended } => {
+        run: machine.suspend(target, *suspended),
+        since: 0, size: Small, page: None, protection: system::check_target(target), removes: None, stores: [],
+        best_effort: None,
+    }
+    ChangeQos { target, settings } => {
+        run: machine.set_qos(target, settings),
+        since: since_of_settings(settings).max(13), size: Small, page: None, protection: Ok(()),
+        removes: Some(("qos set", Removed::ByDefinition(target.clone()))), stores: [], best_effort: None,
+    }
+}
 
 /// Properties about publishing and history, which do not apply to a dead-letter channel.
 const OF_SUPPLIERS: [QosKey; 26] = [
@@ -43,7 +73,7 @@ const OF_SUPPLIERS: [QosKey; 26] = [
 ];
 
 impl Machine {
-    pub(super) fn create_admin(
+    fn create_admin(
         &mut self,
         id: ChannelId,
         side: Side,
@@ -111,7 +141,7 @@ impl Machine {
     /// The rejection that the change would get now.
     pub fn check_settings(&self, target: &Target, changes: &[QosSetting]) -> Result<(), Rejection> {
         let found = self.find(target)?;
-        super::system::check_settings(target, changes)?;
+        system::check_settings(target, changes)?;
         let asked = changes.iter().copied().collect();
         check_qos(&asked, found.level, &found.what)?;
         if let Target::Channel(id) = target {
@@ -264,8 +294,13 @@ pub(super) struct ResolvedTarget {
 }
 
 /// The same changes, with keys that can name any property.
-pub(super) fn settings(changes: &[QosChange]) -> Vec<QosSetting> {
+fn settings(changes: &[QosChange]) -> Vec<QosSetting> {
     changes.iter().map(|(property, value)| ((*property).into(), *value)).collect()
+}
+
+/// The protocol version that these settings need.
+pub(super) fn since_of_settings(settings: &[QosSetting]) -> u16 {
+    settings.iter().map(|(key, value)| key.since_with(*value)).fold(0, u16::max)
 }
 
 /// Refuses invalid QoS, listing every problem.

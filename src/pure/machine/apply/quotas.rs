@@ -5,10 +5,22 @@ use std::sync::Arc;
 use super::step::Answer;
 use crate::machine::{Command, Machine, QuotaAccount, Reply, reserved_name, unknown_quota};
 use crate::types::limits::QUOTAS_MAX;
-use crate::types::{ChannelId, Code, Name, QuotaResource, QuotaSpec, Rejection, advice};
+use crate::types::{ChannelId, Code, Name, ProxyId, QuotaResource, QuotaSpec, Rejection, advice};
+
+crate::machine::commands! { |machine, place|
+    SetQuota { name, spec } => {
+        run: machine.set_quota(name, spec),
+        since: 16, size: Small, page: None, protection: Ok(()), removes: Some(("quota set", Removed::ByQuota(spec))),
+        stores: [], best_effort: None,
+    }
+    RemoveQuota { name } => {
+        run: machine.remove_quota(name),
+        since: 16, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
 
 impl Machine {
-    pub(super) fn set_quota(&mut self, name: &Name, spec: &QuotaSpec) -> Answer {
+    fn set_quota(&mut self, name: &Name, spec: &QuotaSpec) -> Answer {
         spec.check()?;
         if name.is_system() {
             return Err(reserved_name());
@@ -23,50 +35,47 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn remove_quota(&mut self, name: &Name) -> Answer {
+    fn remove_quota(&mut self, name: &Name) -> Answer {
         Arc::make_mut(&mut self.quota_specs).remove(name).ok_or_else(|| unknown_quota(name))?;
         self.recount_quotas();
         Ok(Reply::Done)
     }
 
-    /// Refuses a command that would define more than a quota allows. The proxies of this cluster's own
-    /// bridges count, but are not refused, because only operators define them.
-    pub(super) fn check_quota_counts(&self, command: &Command) -> Result<(), Rejection> {
-        let check = |channel: ChannelId, resource: QuotaResource| {
-            self.quotas_of(channel).try_for_each(|quota| self.check_count(quota, resource))
-        };
-        let lacks_proxy = |channel: ChannelId, name: &Name| {
-            self.channel(channel).is_some_and(|channel| channel.proxy(name).is_none())
-        };
-        match command {
-            Command::CreateChannel { name, .. }
-                if !self.names.contains_key(name)
-                    && !self
-                        .channel_by_name(&name.dead_letter())
-                        .is_some_and(|letters| self.takes_place(letters)) =>
-            {
-                let mut quotas =
-                    self.quota_accounts().iter().filter(|quota| quota.spec.covers(name));
-                quotas.try_for_each(|quota| self.check_count(quota, QuotaResource::Channels))
-            }
-            Command::CreateProxy { channel, name, .. } if lacks_proxy(*channel, name) => {
-                check(*channel, QuotaResource::Proxies)
-            }
-            Command::CreateWebhookProxy { channel, name, .. } if lacks_proxy(*channel, name) => {
-                check(*channel, QuotaResource::Webhooks)?;
-                check(*channel, QuotaResource::Proxies)
-            }
-            Command::SetWebhook { proxy, .. } if self.webhook(*proxy).is_none() => self
-                .proxy(*proxy)
-                .map_or(Ok(()), |proxy| check(proxy.channel(), QuotaResource::Webhooks)),
-            Command::SetSchedule { channel, name, .. }
-            | Command::SetScheduleWithDeadline { channel, name, .. }
-                if self.schedule(*channel, name).is_none() =>
-            {
-                check(*channel, QuotaResource::Schedules)
-            }
-            _ => Ok(()),
+    /// Refuses a new channel beyond a quota, unless it takes the place of its dead-letter channel.
+    pub(super) fn check_quota_of_channel(&self, name: &Name) -> Result<(), Rejection> {
+        let letters = self.channel_by_name(&name.dead_letter());
+        if self.names.contains_key(name) || letters.is_some_and(|letters| self.takes_place(letters))
+        {
+            return Ok(());
         }
+        let mut quotas = self.quota_accounts().iter().filter(|quota| quota.spec.covers(name));
+        quotas.try_for_each(|quota| self.check_count(quota, QuotaResource::Channels))
+    }
+
+    /// Refuses a new proxy, or its webhook, beyond a quota. The proxies of this cluster's own bridges count,
+    /// but are not checked, because only operators define them.
+    pub(super) fn check_quota_of_proxy(
+        &self,
+        id: ChannelId,
+        name: &Name,
+        resource: QuotaResource,
+    ) -> Result<(), Rejection> {
+        let is_new = self.channel(id).is_some_and(|channel| channel.proxy(name).is_none());
+        if is_new { self.check_counts(id, resource) } else { Ok(()) }
+    }
+
+    pub(super) fn check_quota_of_webhook(&self, id: ProxyId) -> Result<(), Rejection> {
+        let without = self.proxy(id).filter(|_| self.webhook(id).is_none());
+        without.map_or(Ok(()), |proxy| self.check_counts(proxy.channel(), QuotaResource::Webhooks))
+    }
+
+    pub(super) fn check_quota_of_schedule(
+        &self,
+        id: ChannelId,
+        name: &Name,
+    ) -> Result<(), Rejection> {
+        let is_new = self.schedule(id, name).is_none();
+        if is_new { self.check_counts(id, QuotaResource::Schedules) } else { Ok(()) }
     }
 
     /// Removes the spare dead-letter channels that share a `max_channels` with a new channel. They take no
@@ -84,6 +93,10 @@ impl Machine {
             let _ = self.delete_channel(id);
             self.count_bytes(id);
         }
+    }
+
+    fn check_counts(&self, id: ChannelId, resource: QuotaResource) -> Result<(), Rejection> {
+        self.quotas_of(id).try_for_each(|quota| self.check_count(quota, resource))
     }
 
     fn check_count(&self, quota: &QuotaAccount, resource: QuotaResource) -> Result<(), Rejection> {

@@ -5,6 +5,16 @@ use crate::machine::{Command, Machine, ProtocolLevel, Reply};
 use crate::types::limits::ATOMIC_CHANGES_MAX;
 use crate::types::{Code, Rejection};
 
+crate::machine::commands! { |machine, place|
+    // Each part is checked as it runs, and says itself what it removes and stores.
+    Redefine(parts) => {
+        run: machine.redefine(place, &parts.0),
+        since: parts.0.iter().map(Command::since).fold(17, u16::max), size: Encoded,
+        page: page_if(true, move |machine| parts.0.iter().find_map(|part| machine.page_needed_by(part))),
+        protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 /// Marks the position of a command inside a list. No entry has that many commands.
 const INSIDE_LIST: u32 = 1 << 31;
 

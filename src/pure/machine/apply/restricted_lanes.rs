@@ -11,8 +11,15 @@ use crate::types::{
     LaneId, LaneQos, Name, PayloadKey, ProxyId, Rejection, SeqRange, SeqRanges, Timestamp,
 };
 
+crate::machine::commands! { |machine, place|
+    RestrictLane { lane, proxy } => {
+        run: machine.restrict_lane(*lane, *proxy),
+        since: 18, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 impl Machine {
-    pub(super) fn restrict_lane(&mut self, lane: LaneId, proxy: ProxyId) -> Answer {
+    fn restrict_lane(&mut self, lane: LaneId, proxy: ProxyId) -> Answer {
         let proxy = self.proxy(proxy).ok_or_else(unknown_proxy)?;
         self.lane(lane)
             .filter(|lane| lane.channel() == proxy.channel())

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::define::since_of_start;
 use super::step::Answer;
 use crate::machine::proxy::Seeks;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
@@ -9,6 +10,22 @@ use crate::machine::{Channel, Machine, Proxy, Reply, SettlePart, Settled, is_of_
 use crate::types::{
     Code, Name, Outcome, ProxyId, Rejection, SeqRange, SeqRanges, Start, Timestamp, advice,
 };
+
+crate::machine::commands! { |machine, place|
+    Purge { proxy, sequences } => {
+        run: machine.purge(*proxy, sequences),
+        since: 13, size: About(16 * sequences.range_count()), page: None,
+        protection: machine.check_proxy_unprotected(*proxy, "be purged"),
+        removes: Some(("proxy purge", Removed::Pending(*proxy))), stores: [], best_effort: Some(Target::Proxy(*proxy)),
+    }
+    Seek { proxy, start } => {
+        run: machine.seek(*proxy, *start),
+        since: since_of_start(*start).unwrap_or(13), size: Small,
+        page: page_if(*start != Start::New, move |machine| machine.page_of_start(machine.proxy(*proxy)?.channel(), *start)),
+        protection: machine.check_seek_unprotected(*proxy, *start),
+        removes: Some(("proxy seek", Removed::ByDefinition(Target::Proxy(*proxy)))), stores: [], best_effort: None,
+    }
+}
 
 /// The earlier ids that a proxy remembers, to tell the holders of their tokens of the seek.
 const FORMER_IDS_MAX: usize = 16;
@@ -23,7 +40,7 @@ impl Machine {
 
     /// Replaces the proxy. With a new id and a new ledger, each event still has one outcome for each
     /// proxy, and no delivery of the old proxy can be settled for the new one.
-    pub(super) fn seek(&mut self, id: ProxyId, start: Start) -> Answer {
+    fn seek(&mut self, id: ProxyId, start: Start) -> Answer {
         let old = self.proxies.get(&id).ok_or_else(unknown_proxy)?.clone();
         let channel = self.channel(old.channel()).ok_or_else(unknown_channel)?;
         check_seek(&old, channel, start, self.date())?;

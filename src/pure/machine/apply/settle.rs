@@ -15,6 +15,52 @@ use crate::types::{
     SeqRange, SeqRanges, Timestamp, limits,
 };
 
+crate::machine::commands! { |machine, place|
+    Settle(settle) => {
+        run: machine.settle(settle),
+        since: 0,
+        size: About(settle.parts.iter().map(|part| 16 * part.sequences.range_count() + part.reason.len()).sum()),
+        page: page_if(dead_lettered(settle).next().is_some(), move |machine| {
+            dead_lettered(settle).find_map(|range| machine.first_sealed(settle.proxy, range))
+        }),
+        protection: Ok(()), removes: None, stores: [Copies, FailureTexts], best_effort: Some(Target::Proxy(settle.proxy)),
+    }
+    CountAttempts { proxy, sequences } => {
+        run: machine.count_attempts(*proxy, sequences),
+        since: 0, size: About(16 * sequences.range_count()), page: None, protection: Ok(()), removes: None, stores: [],
+        best_effort: Some(Target::Proxy(*proxy)),
+    }
+    Delay { proxy, events } => {
+        run: machine.delay(*proxy, events),
+        since: 0, size: About(16 * events.len()), page: None, protection: Ok(()), removes: None, stores: [],
+        best_effort: Some(Target::Proxy(*proxy)),
+    }
+    RecordLeases { proxy, leases } => {
+        run: machine.record_leases(*proxy, leases),
+        since: 14, size: About(48 * leases.run_count()), page: None, protection: Ok(()), removes: None, stores: [],
+        best_effort: None,
+    }
+    EndDelays { proxy, sequences } => {
+        run: machine.end_delays(*proxy, sequences),
+        since: 15, size: About(16 * sequences.range_count()), page: None, protection: Ok(()), removes: None, stores: [],
+        best_effort: None,
+    }
+    RecordJobs { proxy, leases, jobs } => {
+        run: machine.record_jobs(*proxy, leases, jobs),
+        since: 16, size: Encoded, page: None, protection: Ok(()), removes: None, stores: [FailureTexts],
+        best_effort: None,
+    }
+    StartEvents { channel, sequences } => {
+        run: machine.start_events(*channel, sequences),
+        since: 16, size: Encoded, page: page_if(true, move |machine| machine.page_of_delayed(*channel, sequences)),
+        protection: Ok(()), removes: None, stores: [], best_effort: Some(Target::Channel(*channel)),
+    }
+    RecordRate { proxy, used } => {
+        run: machine.record_rate(*proxy, *used),
+        since: 16, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 /// Acks with at least this many ranges are settled in bulk if possible.
 const MANY_RANGES: usize = if cfg!(test) { 2 } else { 8 };
 
@@ -105,7 +151,7 @@ impl Machine {
         Some((id, SeqRange { first, last }))
     }
 
-    pub(super) fn count_attempts(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
+    fn count_attempts(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
         check_attempts(sequences.count())?;
         let (proxy, channel) = self.proxy_and_channel(id)?;
         for range in sequences.iter() {
@@ -119,7 +165,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn delay(&mut self, id: ProxyId, events: &[(Seq, Delay)]) -> Answer {
+    fn delay(&mut self, id: ProxyId, events: &[(Seq, Delay)]) -> Answer {
         check_attempts(events.len() as u64)?;
         let (proxy, channel) = self.proxy_and_channel(id)?;
         for &(seq, delay) in events {
@@ -132,7 +178,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn start_events(&mut self, id: ChannelId, sequences: &[Seq]) -> Answer {
+    fn start_events(&mut self, id: ChannelId, sequences: &[Seq]) -> Answer {
         let channel = Arc::make_mut(self.channels.get_mut(&id).ok_or_else(unknown_channel)?);
         for seq in sequences {
             if !channel.is_cancelled(*seq) {
@@ -143,13 +189,13 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn record_rate(&mut self, id: ProxyId, used: Timestamp) -> Answer {
+    fn record_rate(&mut self, id: ProxyId, used: Timestamp) -> Answer {
         let proxy = Arc::make_mut(self.proxies.get_mut(&id).ok_or_else(unknown_proxy)?);
         proxy.rate_used = proxy.rate_used.max(Some(used));
         Ok(Reply::Done)
     }
 
-    pub(super) fn end_delays(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
+    fn end_delays(&mut self, id: ProxyId, sequences: &SeqRanges) -> Answer {
         let (proxy, _) = self.proxy_and_channel(id)?;
         for range in sequences.iter().filter(|range| !range.is_empty()) {
             for (_, delay) in proxy.delays.range_mut(range.first..=range.last) {
@@ -159,19 +205,14 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(super) fn record_leases(&mut self, id: ProxyId, leases: &LeaseTable) -> Answer {
+    fn record_leases(&mut self, id: ProxyId, leases: &LeaseTable) -> Answer {
         check_attempts(leases.run_count() as u64)?;
         let (proxy, channel) = self.proxy_and_channel(id)?;
         set_pending(proxy, channel, leases, |proxy| &mut proxy.leases);
         Ok(Reply::Done)
     }
 
-    pub(super) fn record_jobs(
-        &mut self,
-        id: ProxyId,
-        leases: &LeaseTable,
-        jobs: &JobRecords,
-    ) -> Answer {
+    fn record_jobs(&mut self, id: ProxyId, leases: &LeaseTable, jobs: &JobRecords) -> Answer {
         check_attempts(jobs.run_count() as u64)?;
         self.record_leases(id, leases)?;
         let (proxy, channel) = self.proxy_and_channel(id)?;
@@ -184,6 +225,14 @@ impl Machine {
             proxy.jobs.totals = Some(totals);
         }
         Ok(Reply::Done)
+    }
+
+    /// The first of these events that is delayed and lies in a sealed page.
+    fn page_of_delayed(&self, id: ChannelId, sequences: &[Seq]) -> Option<(ChannelId, Seq)> {
+        let channel = self.channel(id)?;
+        let is_delayed = |seq| channel.slot(seq).is_some_and(|slot| slot.mark.start > self.stamp);
+        let mut seqs = sequences.iter().copied();
+        Some((id, seqs.find(|seq| channel.sealed_at(*seq).is_some() && is_delayed(*seq))?))
     }
 }
 
@@ -329,4 +378,9 @@ fn collect_dead_letters(
 pub(super) fn cut(text: &str, bytes: usize) -> &str {
     let end = (0..=bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
     &text[..end.unwrap_or(0)]
+}
+
+fn dead_lettered(settle: &Settle) -> impl Iterator<Item = SeqRange> {
+    let parts = settle.parts.iter().filter(|part| part.outcome == Outcome::DeadLettered);
+    parts.flat_map(|part| part.sequences.iter())
 }

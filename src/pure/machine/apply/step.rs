@@ -5,7 +5,7 @@ use crate::types::{PayloadKey, Rejection};
 
 /// The position of a command in the log.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct LogPosition {
+pub(in crate::machine) struct LogPosition {
     /// Index of the entry.
     pub(super) index: u64,
     /// Position among the entry's commands.
@@ -21,4 +21,4 @@ impl LogPosition {
 }
 
 /// The result of a command; an error becomes [`Reply::Rejected`].
-pub(super) type Answer = Result<Reply, Rejection>;
+pub(in crate::machine) type Answer = Result<Reply, Rejection>;

@@ -14,14 +14,22 @@ use crate::types::{
     SeqRanges, Side, Timestamp, advice,
 };
 
+crate::machine::commands! { |machine, place|
+    CancelSubject { channel, subject } => {
+        run: machine.cancel_subject(*channel, *subject, false),
+        since: 15, size: Small, page: None, protection: Ok(()),
+        removes: Some(("subjects cancel", Removed::Events(*channel))), stores: [Hashes], best_effort: None,
+    }
+    CancelPending { channel, subject } => {
+        run: machine.cancel_subject(*channel, *subject, true),
+        since: 16, size: Small, page: None, protection: Ok(()),
+        removes: Some(("subjects cancel", Removed::Events(*channel))), stores: [Hashes], best_effort: None,
+    }
+}
+
 impl Machine {
     /// With `pending`, it also cancels the events that are due.
-    pub(super) fn cancel_subject(
-        &mut self,
-        id: ChannelId,
-        subject: SubjectKey,
-        pending: bool,
-    ) -> Answer {
+    fn cancel_subject(&mut self, id: ChannelId, subject: SubjectKey, pending: bool) -> Answer {
         let has_early_proxy = self.proxies(id).any(|proxy| !proxy.service().start_time_supported);
         let channel = self.channels.get_mut(&id).ok_or_else(unknown_channel)?;
         if !uses_subjects(channel.qos()) {

@@ -8,6 +8,14 @@ use crate::machine::rejections::unknown_proxy;
 use crate::machine::{Machine, Target};
 use crate::types::{Code, Rejection, Side, Subscription, TypePattern, limits};
 
+crate::machine::commands! { |machine, place|
+    Subscribe { target, add, remove } => {
+        run: machine.subscribe(target, add, remove),
+        since: 0, size: Small, page: None, protection: Ok(()),
+        removes: Some(("subscribe", Removed::ByDefinition(target.clone()))), stores: [], best_effort: None,
+    }
+}
+
 impl Machine {
     pub(super) fn subscribe(
         &mut self,

@@ -4,11 +4,19 @@ use std::sync::Arc;
 
 use super::step::Answer;
 use crate::machine::rejections::{reserved_name, system_is_read_only};
-use crate::machine::{Channel, Command, Machine, Publish, Reply, Target};
+use crate::machine::{Channel, Machine, Publish, Reply, Target};
 use crate::types::{
-    ChannelId, Code, LaneQos, Name, Outcome, PayloadKey, Qos, QosKey, QosSetting, Rejection,
-    SeqRange, SeqRanges, Side, advice,
+    BridgeSpec, ChannelId, Code, LaneQos, Name, Outcome, PayloadKey, Qos, QosKey, QosSetting,
+    Rejection, SeqRange, SeqRanges, Side, advice,
 };
+
+crate::machine::commands! { |machine, place|
+    Announce(publish) => {
+        run: machine.announce(place.payload_key(), publish),
+        since: 13, size: About(publish.events.len()), page: None, protection: Ok(()), removes: None,
+        stores: [Events(*publish)], best_effort: None,
+    }
+}
 
 /// The `history_events` and `max_queue_length` that `@system` begins with. This and the next two
 /// numbers decide what the replicated state is: they cannot change without a protocol version.
@@ -35,7 +43,7 @@ impl Machine {
     }
 
     /// Appends the events that are no repeats. The first command creates the channel.
-    pub(super) fn announce(&mut self, key: PayloadKey, publish: &Publish) -> Answer {
+    fn announce(&mut self, key: PayloadKey, publish: &Publish) -> Answer {
         let id = ChannelId::SYSTEM;
         self.names.entry(Name::system()).or_insert(id);
         let channel = Arc::make_mut(self.channels.entry(id).or_insert_with(new_channel));
@@ -76,39 +84,37 @@ fn excess(channel: &Channel) -> SeqRanges {
     last.map(|last| SeqRange { first: 1, last }).into_iter().collect()
 }
 
-/// Refuses a command that would write to `@system`, remove it, or give its name to something else.
-pub(super) fn check(command: &Command) -> Result<(), Rejection> {
-    const SYSTEM: ChannelId = ChannelId::SYSTEM;
-    let unreserved = |name: &Name| if name.is_system() { Err(reserved_name()) } else { Ok(()) };
-    match command {
-        Command::DeleteChannel { channel: SYSTEM } => {
-            Err(Rejection::new(Code::NotAllowed, "the channel '@system' cannot be deleted")
-                .hint(format!("{} limits what it keeps", advice!(limit_history_events, "@system"))))
-        }
-        Command::OpenLane { channel: SYSTEM, .. }
-        | Command::OpenSeatedLane { channel: SYSTEM, .. }
-        | Command::OpenOwnedLane { channel: SYSTEM, .. }
-        | Command::CreateAdmin { channel: SYSTEM, side: Side::Supplier, .. } => {
-            Err(system_is_read_only())
-        }
-        Command::Suspend { target: Target::Admin(SYSTEM, Side::Supplier, _), .. }
-        | Command::SetFilter { target: Target::Admin(SYSTEM, Side::Supplier, _), .. } => {
-            Err(system_is_read_only())
-        }
-        Command::CreateChannel { name, .. }
-        | Command::CreateAdmin { name, .. }
-        | Command::CreateProxy { name, .. }
-        | Command::CreateWebhookProxy { name, .. }
-        | Command::AddUser { name, .. } => unreserved(name),
-        Command::DefineBridge { name, wish: spec } => {
-            if spec.legs.iter().any(|leg| leg.destination().is_system()) {
-                let hint = "bridge it into an ordinary channel, with `--export-as` or `--as`";
-                return Err(system_is_read_only().hint(hint));
-            }
-            std::iter::once(name).chain(&spec.known_as).try_for_each(unreserved)
-        }
-        _ => Ok(()),
+pub(super) fn check_removal(channel: ChannelId) -> Result<(), Rejection> {
+    if channel != ChannelId::SYSTEM {
+        return Ok(());
     }
+    Err(Rejection::new(Code::NotAllowed, "the channel '@system' cannot be deleted")
+        .hint(format!("{} limits what it keeps", advice!(limit_history_events, "@system"))))
+}
+
+/// Refuses every change on the supplier side of `@system`.
+pub(super) fn check_side(channel: ChannelId, side: Side) -> Result<(), Rejection> {
+    let is_refused = channel == ChannelId::SYSTEM && side == Side::Supplier;
+    if is_refused { Err(system_is_read_only()) } else { Ok(()) }
+}
+
+/// Like [`check_side`], if the target is an admin.
+pub(super) fn check_target(target: &Target) -> Result<(), Rejection> {
+    if let Target::Admin(channel, side, _) = target { check_side(*channel, *side) } else { Ok(()) }
+}
+
+/// Refuses the name `@system` for anything else.
+pub(super) fn check_name(name: &Name) -> Result<(), Rejection> {
+    if name.is_system() { Err(reserved_name()) } else { Ok(()) }
+}
+
+/// Refuses a bridge that would write to `@system`, or take its name.
+pub(super) fn check_bridge(name: &Name, spec: &BridgeSpec) -> Result<(), Rejection> {
+    if spec.legs.iter().any(|leg| leg.destination().is_system()) {
+        let hint = "bridge it into an ordinary channel, with `--export-as` or `--as`";
+        return Err(system_is_read_only().hint(hint));
+    }
+    std::iter::once(name).chain(&spec.known_as).try_for_each(check_name)
 }
 
 /// Refuses the QoS changes that do not apply to `@system`.

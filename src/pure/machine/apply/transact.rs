@@ -11,13 +11,21 @@ use std::sync::Arc;
 use super::append::{check_ordinary, default_supply};
 use crate::machine::rejections::{channel_full, unknown_channel, unknown_proxy};
 use crate::machine::{
-    Channel, EVENT_PREFIX_BYTES, Machine, Proxy, RecordedOutcome, SettlePart, Tally, Transact,
-    TransactionCommitted, TransactionRefused, TransactionResult,
+    Channel, EVENT_PREFIX_BYTES, Machine, Proxy, RecordedOutcome, Reply, SettlePart, Tally,
+    Transact, TransactionCommitted, TransactionRefused, TransactionResult,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Code, LaneQos, Outcome, PayloadKey, Placement, ProxyId, Rejection, Seq, SeqRanges,
 };
+
+crate::machine::commands! { |machine, place|
+    Transact(transact) => {
+        run: Ok(Reply::Transacted(machine.transact(place.payload_key(), transact))),
+        since: 15, size: Encoded, page: None, protection: Ok(()), removes: None,
+        stores: [Events(transact.publishes), Hashes], best_effort: None,
+    }
+}
 
 /// A channel that a transaction publishes to.
 struct Destination {

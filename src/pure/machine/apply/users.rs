@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::step::Answer;
+use super::system;
 use crate::machine::capacity::commonest_prefix;
 use crate::machine::rejections::unknown_user;
 use crate::machine::{
@@ -13,8 +14,60 @@ use crate::types::{
     ChannelSet, Code, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User, advice,
 };
 
+crate::machine::commands! { |machine, place|
+    AddUser { name, rights, token } => {
+        run: machine.add_user(name, rights, *token),
+        since: since_of_rights(rights), size: Small, page: None, protection: system::check_name(name), removes: None,
+        stores: [Credentials(*token)], best_effort: None,
+    }
+    ChangeUser { name, change } => {
+        run: machine.change_user(name, change, LaterRightsChange::default()),
+        since: 13, size: Small, page: None, protection: Ok(()), removes: Some(("user set", Removed::Rights(name))),
+        stores: [], best_effort: None,
+    }
+    RotateUser { name, token, overlap_ms } => {
+        run: machine.rotate_user(name, *token, *overlap_ms),
+        since: 13, size: Small, page: None, protection: Ok(()), removes: None, stores: [Credentials(*token)],
+        best_effort: None,
+    }
+    RemoveUser { name } => {
+        run: machine.remove_user(name),
+        since: 13, size: Small, page: None, protection: Ok(()), removes: Some(("user rm", Removed::Rights(name))),
+        stores: [], best_effort: None,
+    }
+    ChangeUserWithHosts { name, change, hosts } => {
+        run: {
+            let later = LaterRightsChange { hosts: Some(hosts.clone()), ..Default::default() };
+            machine.change_user(name, change, later)
+        },
+        since: 13, size: Small, page: None, protection: Ok(()), removes: Some(("user set", Removed::Rights(name))),
+        stores: [], best_effort: None,
+    }
+    ChangeUserWithProxies { name, change, hosts, proxies } => {
+        run: {
+            let later = LaterRightsChange { hosts: hosts.clone(), proxies: Some(proxies.clone()), ..Default::default() };
+            machine.change_user(name, change, later)
+        },
+        since: 16, size: Small, page: None, protection: Ok(()), removes: Some(("user set", Removed::Rights(name))),
+        stores: [], best_effort: None,
+    }
+    ChangeUserWithRead { name, change, hosts, proxies, read } => {
+        run: {
+            let (hosts, proxies, read) = (hosts.clone(), proxies.clone(), Some(read.clone()));
+            machine.change_user(name, change, LaterRightsChange { hosts, proxies, read, append: None })
+        },
+        since: 17, size: Small, page: None, protection: Ok(()), removes: Some(("user set", Removed::Rights(name))),
+        stores: [], best_effort: None,
+    }
+    ChangeUserWithAppend { name, change, later } => {
+        run: machine.change_user(name, change, (**later).clone()),
+        since: 18, size: Small, page: None, protection: Ok(()), removes: Some(("user set", Removed::Rights(name))),
+        stores: [], best_effort: None,
+    }
+}
+
 impl Machine {
-    pub(super) fn add_user(&mut self, name: &Name, rights: &Rights, token: TokenDigest) -> Answer {
+    fn add_user(&mut self, name: &Name, rights: &Rights, token: TokenDigest) -> Answer {
         check_name(name)?;
         match self.user(name) {
             // The client repeats its request if the answer is lost.
@@ -33,7 +86,7 @@ impl Machine {
         self.put_user(User::new(name.clone(), rights.clone(), token))
     }
 
-    pub(super) fn change_user(
+    fn change_user(
         &mut self,
         name: &Name,
         change: &RightsChange,
@@ -49,12 +102,7 @@ impl Machine {
         self.put_user(user)
     }
 
-    pub(super) fn rotate_user(
-        &mut self,
-        name: &Name,
-        token: TokenDigest,
-        overlap_ms: u64,
-    ) -> Answer {
+    fn rotate_user(&mut self, name: &Name, token: TokenDigest, overlap_ms: u64) -> Answer {
         let mut user = self.copy_of_user(name)?;
         // A repeated request must not end or extend the overlap.
         if user.token == token {
@@ -68,7 +116,7 @@ impl Machine {
     }
 
     /// The user's lanes keep its name as their owner, until they expire or are taken over.
-    pub(super) fn remove_user(&mut self, name: &Name) -> Answer {
+    fn remove_user(&mut self, name: &Name) -> Answer {
         self.user(name).ok_or_else(|| unknown_user(name))?;
         Arc::make_mut(&mut self.users).remove(name);
         Arc::make_mut(&mut self.access_keys).remove(|key| key.user == *name);
@@ -145,4 +193,17 @@ fn user_exists(name: &Name) -> Rejection {
         advice!(user_set, name),
         advice!(user_rotate, name)
     ))
+}
+
+/// The protocol version that a user with these rights needs.
+fn since_of_rights(rights: &Rights) -> u16 {
+    if !rights.append.is_empty() {
+        18
+    } else if !rights.read.is_empty() {
+        17
+    } else if !rights.consume_proxies.is_empty() {
+        16
+    } else {
+        13
+    }
 }

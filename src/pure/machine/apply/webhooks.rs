@@ -2,20 +2,48 @@
 
 use std::sync::Arc;
 
-use super::define::ProxyRequest;
+use super::define::{ProxyRequest, since_of_start};
 use super::step::Answer;
+use super::system;
 use crate::machine::capacity::largest_share;
 use crate::machine::rejections::{no_webhook, unknown_channel, unknown_proxy};
 use crate::machine::{
     Machine, Proxy, Reply, WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate, is_of_bridge,
 };
 use crate::types::{
-    ChannelId, Code, MemberCluster, Name, ProxyId, QosKey, RedeliveryDelays, Rejection, Side,
-    Webhook, advice,
+    ChannelId, Code, MemberCluster, Name, ProxyId, QosKey, QuotaResource, RedeliveryDelays,
+    Rejection, Side, Start, Webhook, advice,
 };
 
+crate::machine::commands! { |machine, place|
+    CreateWebhookProxy { channel, name, start, admin, qos, types, webhook, any_secret } => {
+        run: {
+            machine.check_quota_of_proxy(*channel, name, QuotaResource::Webhooks)?;
+            machine.check_quota_of_proxy(*channel, name, QuotaResource::Proxies)?;
+            let request = ProxyRequest { name, start: *start, admin: admin.as_ref(), qos, types };
+            machine.create_webhook_proxy(*channel, &request, webhook, *any_secret)
+        },
+        since: since_of_start(*start).unwrap_or(qos.since().max(types.since()).max(13)), size: Small,
+        page: page_if(*start != Start::New, move |machine| machine.page_of_new_proxy(*channel, name, *start)),
+        protection: system::check_name(name), removes: None, stores: [Credentials(webhook.url, webhook.secret)],
+        best_effort: None,
+    }
+    SetWebhook { proxy, update } => {
+        run: {
+            machine.check_quota_of_webhook(*proxy)?;
+            machine.set_webhook(*proxy, update)
+        },
+        since: 13, size: Small, page: None, protection: Ok(()), removes: None,
+        stores: [Credentials(update.url, update.secret)], best_effort: None,
+    }
+    RemoveWebhook { proxy } => {
+        run: machine.remove_webhook(*proxy),
+        since: 13, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
+}
+
 impl Machine {
-    pub(super) fn create_webhook_proxy(
+    fn create_webhook_proxy(
         &mut self,
         channel: ChannelId,
         request: &ProxyRequest,
@@ -37,7 +65,7 @@ impl Machine {
         Ok(reply)
     }
 
-    pub(super) fn set_webhook(&mut self, id: ProxyId, update: &WebhookUpdate) -> Answer {
+    fn set_webhook(&mut self, id: ProxyId, update: &WebhookUpdate) -> Answer {
         let proxy = self.proxy(id).ok_or_else(unknown_proxy)?;
         let (channel, old) = (proxy.channel(), self.webhook(id));
         let url = update.url.as_ref().or(old.map(|old| &old.url));
@@ -53,7 +81,7 @@ impl Machine {
         Ok(self.proxy_changed(channel, id))
     }
 
-    pub(super) fn remove_webhook(&mut self, id: ProxyId) -> Answer {
+    fn remove_webhook(&mut self, id: ProxyId) -> Answer {
         let proxy = self.proxy(id).ok_or_else(unknown_proxy)?;
         let (channel, name) = (proxy.channel(), proxy.name().clone());
         self.webhooks.remove(&id).ok_or_else(|| no_webhook(&name))?;

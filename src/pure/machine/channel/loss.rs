@@ -8,7 +8,18 @@ use std::sync::Arc;
 
 use crate::machine::rejections::unknown_channel;
 use crate::machine::{Machine, ProtocolLevel, Reply, Settle, SettlePart, Settled};
-use crate::types::{ChannelId, Name, Outcome, PayloadKey, ProxyId, Rejection, Seq, SeqRanges};
+use crate::types::{
+    ChannelId, Name, Outcome, PayloadKey, ProxyId, Rejection, Seq, SeqRange, SeqRanges,
+};
+
+crate::machine::commands! { |machine, place|
+    GiveUpLost { channel, sequences } => {
+        run: machine.give_up_lost(*channel, sequences),
+        since: 18, size: Encoded, page: page_if(true, move |machine| machine.page_partly_among(*channel, sequences)),
+        protection: Ok(()), removes: Some(("events give-up-lost", Removed::Unreadable(*channel))), stores: [],
+        best_effort: None,
+    }
+}
 
 /// The events that one channel lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,11 +65,7 @@ impl Machine {
     }
 
     /// Writes off the retained events among `named`. Each sealed page is named whole or not at all.
-    pub(in crate::machine) fn give_up_lost(
-        &mut self,
-        id: ChannelId,
-        named: &SeqRanges,
-    ) -> Result<Reply, Rejection> {
+    fn give_up_lost(&mut self, id: ChannelId, named: &SeqRanges) -> Result<Reply, Rejection> {
         let channel = self.channel(id).ok_or_else(unknown_channel)?;
         let mut sequences = SeqRanges::new();
         for range in named.iter() {
@@ -126,5 +133,14 @@ impl Machine {
             channel.forget_last(seq);
         }
         channel.slots.lose(sequences);
+    }
+
+    /// A sealed page of which `named` has some events, but not all.
+    fn page_partly_among(&self, id: ChannelId, named: &SeqRanges) -> Option<(ChannelId, Seq)> {
+        let named: SeqRanges = named.iter().collect();
+        let mut pages = self.channel(id)?.sealed_from(0).map(|sealed| sealed.page.range);
+        let is_partly_named =
+            |page: &SeqRange| (1..page.len()).contains(&named.within(*page).count());
+        Some((id, pages.find(is_partly_named)?.first))
     }
 }

@@ -1,8 +1,10 @@
-//! The commands of the replicated state machine.
+//! The commands of the replicated state machine. They are stored by position, so a new one goes at the end. Its
+//! facts stand beside its handler: see `handler.rs`.
 
 mod arguments;
+pub(super) mod facts;
+pub(super) mod handler;
 mod redefinition;
-mod versions;
 
 use std::collections::BTreeMap;
 use std::slice;
@@ -37,6 +39,7 @@ pub struct Batch {
     pub commands: Vec<Command>,
 }
 
+handler::with_handlers! {
 /// One request to the machine. Each is answered by one [`Reply`](super::Reply).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Command {
@@ -167,8 +170,7 @@ pub enum Command {
     ExpireProxies {
         proxies: Vec<ProxyId>,
     },
-    /// Adds a member cluster, which connects with its own token. This and the next two commands
-    /// need protocol version 10.
+    /// Adds a member cluster, which connects with its own token.
     AddCluster(MemberCluster),
     /// Removes a member cluster and revokes its token.
     RemoveCluster {
@@ -212,8 +214,7 @@ pub enum Command {
         consume: Option<ChannelSet>,
     },
     /// Records redelivery delays, so that they survive a leader change. At most
-    /// [`limits::ATTEMPTS_PER_COMMAND_MAX`](crate::types::limits::ATTEMPTS_PER_COMMAND_MAX). This
-    /// and the next two commands need protocol version 12.
+    /// [`limits::ATTEMPTS_PER_COMMAND_MAX`](crate::types::limits::ATTEMPTS_PER_COMMAND_MAX).
     Delay {
         proxy: ProxyId,
         events: Vec<(Seq, Delay)>,
@@ -234,8 +235,7 @@ pub enum Command {
         proxy: ProxyId,
     },
     /// Replaces the filter of an admin or a proxy, or with `None` removes it. On the consumer side
-    /// this holds for all unsettled events. The leader has checked that the expression parses. This
-    /// and the following commands need protocol version 13.
+    /// this holds for all unsettled events. The leader has checked that the expression parses.
     SetFilter {
         target: Target,
         filter: Option<String>,
@@ -351,33 +351,29 @@ pub enum Command {
     Announce(Publish),
     /// Replaces the lease records of those of these events that are pending, for the next leader. At
     /// most [`limits::ATTEMPTS_PER_COMMAND_MAX`](crate::types::limits::ATTEMPTS_PER_COMMAND_MAX) runs.
-    /// Needs protocol version 14.
     RecordLeases {
         proxy: ProxyId,
         leases: LeaseTable,
     },
-    /// Like `ReplayLetters`, and each replay keeps the CloudEvents `id` of its event. Needs protocol
-    /// version 14.
+    /// Like `ReplayLetters`, and each replay keeps the CloudEvents `id` of its event.
     ReplayLettersWithIds {
         channel: ChannelId,
         sequences: SeqRanges,
         to: ReplayTo,
     },
-    /// Replaces the addresses that a bridge has learned, if it is still pinned to `peer`. Needs
-    /// protocol version 14.
+    /// Replaces the addresses that a bridge has learned, if it is still pinned to `peer`.
     RecordLearnedServers {
         bridge: BridgeId,
         peer: ClusterId,
         servers: Vec<String>,
     },
     /// Does what a `Settle` or a `SettleFiltered` would do for each of many proxies. Refused whole if one of
-    /// them has changed or is gone. Needs protocol version 14.
+    /// them has changed or is gone.
     SettleUnwanted(Unwanted),
     /// Has only the effect that every command of protocol version 14 has: from then on the machine may
     /// do what older builds cannot follow.
     BeginProtocol14,
-    /// Like `ChangeQos` for a proxy, and sets its `dead_letter_channel`. This and the following commands
-    /// need protocol version 14.
+    /// Like `ChangeQos` for a proxy, and sets its `dead_letter_channel`.
     SetDeadLetterChannel {
         proxy: ProxyId,
         channel: Name,
@@ -395,7 +391,7 @@ pub enum Command {
         id: String,
     },
     /// Changes a bridge with the proxies of its exports, all or nothing, and records what is to change
-    /// at the proxies of its imports. This and the following commands need protocol version 15.
+    /// at the proxies of its imports.
     UpdateBridge {
         bridge: BridgeId,
         update: Box<BridgeUpdate>,
@@ -626,6 +622,7 @@ pub enum Command {
         is_by_key: bool,
     },
 }
+}
 
 /// A released variant cannot be renamed, so the product knows it by this name.
 pub use Command::MoorImport as BindImport;
@@ -644,38 +641,11 @@ impl Command {
         }
     }
 
-    /// The first block of events that it carries. Only a transaction has several, and the records of a page
-    /// are no events.
-    pub fn events(&self) -> Option<&Publish> {
-        self.publishes().next().filter(|_| !matches!(self, Command::SealPage { .. }))
-    }
-
-    /// The events or records that it carries. They have payload positions in the entry, accepted or not.
-    pub fn publishes(&self) -> slice::Iter<'_, Publish> {
+    /// The commands of a list of changes, or else this one alone.
+    pub fn parts(&self) -> &[Command] {
         match self {
-            Command::Publish(publish) | Command::Announce(publish) => slice::from_ref(publish),
-            Command::FireSchedule(firing) => slice::from_ref(&firing.publish),
-            Command::RunSchedule { publish, .. } => slice::from_ref(&**publish),
-            Command::Transact(transact) | Command::TransactIf(transact, _) => {
-                transact.publishes.as_slice()
-            }
-            Command::SealPage { records: Some(records), .. } => slice::from_ref(&**records),
-            _ => &[],
-        }
-        .iter()
-    }
-
-    /// Like [`Command::publishes`], to change them.
-    pub fn publishes_mut(&mut self) -> &mut [Publish] {
-        match self {
-            Command::Publish(publish) | Command::Announce(publish) => slice::from_mut(publish),
-            Command::FireSchedule(firing) => slice::from_mut(&mut firing.publish),
-            Command::RunSchedule { publish, .. } => slice::from_mut(&mut **publish),
-            Command::Transact(transact) | Command::TransactIf(transact, _) => {
-                &mut transact.publishes
-            }
-            Command::SealPage { records: Some(records), .. } => slice::from_mut(&mut **records),
-            _ => &mut [],
+            Command::Redefine(parts) => &parts.0,
+            one => slice::from_ref(one),
         }
     }
 }

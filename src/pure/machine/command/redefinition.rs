@@ -42,39 +42,31 @@ impl<'de> Deserialize<'de> for Redefinition {
 }
 
 impl Command {
-    /// Whether it may be a part of a [`Command::Redefine`].
+    /// Whether it may be a part of a [`Command::Redefine`]. The machine refuses any other list, so the answer for
+    /// a released command cannot change.
     pub fn is_redefinition(&self) -> bool {
-        self.may_lose_events()
-            || matches!(
-                self,
-                Command::DeleteChannel { .. }
-                    | Command::CreateAdmin { .. }
-                    | Command::DeleteAdmin { .. }
-                    | Command::CreateProxy { .. }
-                    | Command::CreateWebhookProxy { .. }
-                    | Command::DeleteProxy { .. }
-                    | Command::SetWebhook { .. }
-                    | Command::RemoveWebhook { .. }
-                    | Command::ChangeLabels { .. }
-                    | Command::SetSchedule { .. }
-                    | Command::SetScheduleWithDeadline { .. }
-                    | Command::RemoveSchedule { .. }
-                    | Command::RemoveQuota { .. }
-            )
-    }
-
-    /// Whether it changes one definition, and can lose events in a way that
-    /// [`Machine::check_protection`](crate::machine::Machine::check_protection) does not see.
-    pub fn may_lose_events(&self) -> bool {
         matches!(
             self,
-            Command::SetQos { .. }
+            Command::DeleteChannel { .. }
+                | Command::ChangeLabels { .. }
+                | Command::CreateAdmin { .. }
+                | Command::DeleteAdmin { .. }
+                | Command::CreateProxy { .. }
+                | Command::CreateWebhookProxy { .. }
+                | Command::DeleteProxy { .. }
+                | Command::Seek { .. }
+                | Command::SetWebhook { .. }
+                | Command::RemoveWebhook { .. }
+                | Command::SetQos { .. }
                 | Command::ChangeQos { .. }
                 | Command::SetDeadLetterChannel { .. }
                 | Command::Subscribe { .. }
                 | Command::SetFilter { .. }
-                | Command::Seek { .. }
+                | Command::SetSchedule { .. }
+                | Command::SetScheduleWithDeadline { .. }
+                | Command::RemoveSchedule { .. }
                 | Command::SetQuota { .. }
+                | Command::RemoveQuota { .. }
                 | Command::UpdateBridge { .. }
                 | Command::DeleteBridge { .. }
         )

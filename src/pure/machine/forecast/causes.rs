@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::machine::{Command, Machine, Proxy, Target};
+use crate::machine::{Command, Machine, Proxy, Removed, Target};
 use crate::types::{BridgeId, ChannelId, Direction, Name, ProxyId, Side};
 
 /// What a command changes.
@@ -62,39 +62,32 @@ fn subjects(machine: &Machine, command: &Command) -> Vec<Subject> {
     let of_proxy = |id: &ProxyId| {
         machine.proxy(*id).map(|proxy| Subject::Proxy(proxy.channel(), proxy.name().clone()))
     };
-    let subject = match command {
-        Command::SetQos { target, .. }
-        | Command::ChangeQos { target, .. }
-        | Command::Subscribe { target, .. }
-        | Command::SetFilter { target, .. } => match target {
+    // The definition of a new proxy may leave out retained events.
+    if let Command::CreateProxy { channel, name, .. }
+    | Command::CreateWebhookProxy { channel, name, .. } = command
+    {
+        return vec![Subject::Proxy(*channel, name.clone())];
+    }
+    let Some((_, removed)) = command.facts().removes else { return Vec::new() };
+    let subject = match removed {
+        Removed::ByDefinition(target) => match &target {
             Target::Channel(id) => Some(Subject::Channel(*id)),
             Target::Admin(id, Side::Consumer, name) => Some(Subject::Admin(*id, name.clone())),
             Target::Proxy(id) => of_proxy(id),
             Target::Admin(id, Side::Supplier, _) => Some(Subject::Channel(*id)),
             Target::Lane(id) => machine.lane(*id).map(|lane| Subject::Channel(lane.channel())),
         },
-        Command::DeleteChannel { channel } => Some(Subject::Channel(*channel)),
-        Command::DeleteAdmin { channel, side: Side::Consumer, name } => {
-            Some(Subject::Admin(*channel, name.clone()))
-        }
-        Command::CreateProxy { channel, name, .. }
-        | Command::CreateWebhookProxy { channel, name, .. } => {
-            Some(Subject::Proxy(*channel, name.clone()))
-        }
-        Command::DeleteProxy { proxy }
-        | Command::Seek { proxy, .. }
-        | Command::SetDeadLetterChannel { proxy, .. } => of_proxy(proxy),
-        Command::SetQuota { .. } => Some(Subject::Quota),
-        Command::RemoveUser { name }
-        | Command::ChangeUser { name, .. }
-        | Command::ChangeUserWithHosts { name, .. }
-        | Command::ChangeUserWithProxies { name, .. }
-        | Command::ChangeUserWithRead { name, .. }
-        | Command::ChangeUserWithAppend { name, .. } => Some(Subject::User(name.clone())),
-        Command::UpdateBridge { bridge, .. } | Command::DeleteBridge { bridge } => {
-            return of_bridge(machine, *bridge);
-        }
-        _ => None,
+        Removed::Channel(id)
+        | Removed::Events(id)
+        | Removed::Letters(id, _)
+        | Removed::Unreadable(id) => Some(Subject::Channel(id)),
+        Removed::Admin(id, Side::Consumer, name) => Some(Subject::Admin(id, name.clone())),
+        Removed::Pending(id) => of_proxy(&id),
+        Removed::Proxies(ids) => return ids.iter().filter_map(of_proxy).collect(),
+        Removed::ByQuota(_) => Some(Subject::Quota),
+        Removed::Rights(name) => Some(Subject::User(name.clone())),
+        Removed::ByBridge(id) => return of_bridge(machine, id),
+        Removed::Admin(_, Side::Supplier, _) | Removed::Schedule(_) => None,
     };
     Vec::from_iter(subject)
 }

@@ -8,6 +8,7 @@ mod capacity;
 mod codec;
 mod cron;
 mod early_start;
+mod facts;
 pub mod filters;
 mod hosts;
 mod keys;

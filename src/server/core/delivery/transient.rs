@@ -10,7 +10,9 @@ use tokio::sync::Notify;
 
 use super::MachinePair;
 use super::quotas::{Charge, Rates};
-use crate::core::machine::{Batch, Command, Machine, Publish, Reply, events, largest_share};
+use crate::core::machine::{
+    Batch, Command, Machine, Publish, Reply, Target, events, largest_share,
+};
 use crate::types::{
     ChannelId, Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
 };
@@ -221,18 +223,11 @@ impl Memory {
     }
 
     fn concerns(&self, command: &Command) -> bool {
-        match command {
-            Command::Publish(publish) => self.machine.channel(publish.channel).is_some(),
-            Command::StartEvents { channel, .. } => self.machine.channel(*channel).is_some(),
-            Command::SkipSequences { lane, .. } => self.machine.lane(*lane).is_some(),
-            Command::Settle(settle) => self.machine.proxy(settle.proxy).is_some(),
-            Command::SettleFiltered(results) => self.machine.proxy(results.proxy).is_some(),
-            Command::SettleUnwanted(unwanted) => self.machine.channel(unwanted.channel).is_some(),
-            Command::CountAttempts { proxy, .. }
-            | Command::Delay { proxy, .. }
-            | Command::Purge { proxy, .. } => self.machine.proxy(*proxy).is_some(),
-            _ => false,
-        }
+        command.facts().best_effort.is_some_and(|target| match target {
+            Target::Channel(id) | Target::Admin(id, ..) => self.machine.channel(id).is_some(),
+            Target::Proxy(id) => self.machine.proxy(id).is_some(),
+            Target::Lane(id) => self.machine.lane(id).is_some(),
+        })
     }
 
     /// Allows sequences below `ceiling`.

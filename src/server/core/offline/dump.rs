@@ -12,15 +12,12 @@ use super::OfflineError;
 use super::replay::decode;
 use crate::core::consensus::Member;
 use crate::core::consensus::stored::{Proposal, RaftPayload, RaftVote, live_keys, unpack};
-use crate::core::machine::{Batch, Command, events};
+use crate::core::machine::{Batch, Command, UserData, events};
 use crate::core::storage::{
     Entry, HighWaterMark, Identity, Inspector, LogPiece, RegisterLook, Salvaged, SegmentSummary,
     SnapshotInfo,
 };
-use crate::types::{
-    Counts, EntryId, EventBytes, NodeId, Outcome, PayloadKey, TokenDigest, WebhookSecret,
-    WebhookUrl, limits,
-};
+use crate::types::{Counts, EntryId, EventBytes, NodeId, Outcome, PayloadKey, limits};
 
 /// The registers of a data directory, as text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -229,60 +226,12 @@ impl Content {
     }
 }
 
-/// Overwrites a secret, a token or its digest in a command, since dumps are passed on in bug reports.
-fn hide_token(command: &mut Command) {
-    let digest = match command {
-        Command::AddUser { token, .. }
-        | Command::RotateUser { token, .. }
-        | Command::RotateCluster { token, .. } => token,
-        Command::AddCluster(member) => &mut member.token,
-        Command::SeeCluster { speaker: (Some(token), _), .. } => token,
-        Command::DefineBridge { wish: spec, .. } => return spec.token.clear(),
-        Command::UpdateBridge { update, .. } => {
-            return update.token.iter_mut().for_each(String::clear);
-        }
-        Command::AddAccessKey(record) => {
-            record.key.secret_access_key.clear();
-            return record.token.clear();
-        }
-        Command::CreateWebhookProxy { webhook, .. } => {
-            return hide_webhook(Some(&mut webhook.url), Some(&mut webhook.secret));
-        }
-        Command::SetWebhook { update, .. } => {
-            return hide_webhook(update.url.as_mut(), update.secret.as_mut());
-        }
-        _ => return,
-    };
-    *digest = TokenDigest::try_from("0".repeat(64)).expect("a digest has 64 hex digits");
-}
-
-fn hide_webhook(url: Option<&mut WebhookUrl>, secret: Option<&mut WebhookSecret>) {
-    url.into_iter().for_each(|url| *url = url.without_credentials());
-    secret.into_iter().for_each(|secret| *secret = WebhookSecret::from_key([0; 32]));
-}
-
-fn hide_details(command: &mut Command, bodies: bool) {
-    hide_token(command);
-    match command {
-        Command::Redefine(parts) => parts.0.iter_mut().for_each(|part| hide_details(part, bodies)),
-        Command::SetSchedule { definition, .. }
-        | Command::SetScheduleWithDeadline { definition, .. }
-            if !bodies =>
-        {
-            definition.template.clear();
-        }
-        _ => {}
-    }
-}
-
 fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
-    hide_details(&mut command, bodies);
-    if let Command::LoadPage { records, .. } = &mut command {
-        records.clear();
-    }
+    // Dumps are passed on in bug reports.
+    command.hide(&[UserData::Credentials]);
     let Command::Publish(publish) = command else {
         if !bodies {
-            command.publishes_mut().iter_mut().for_each(|publish| publish.events.clear());
+            command.hide(&[UserData::Events, UserData::Template, UserData::Hashes]);
         }
         return DumpedCommand::Other(command);
     };

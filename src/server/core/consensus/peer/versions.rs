@@ -69,7 +69,7 @@ impl Versions {
         if self.all_peers_speak(since) {
             return Ok(());
         }
-        self.check((me, members().into_iter()), since, "this operation")
+        self.check((me, members().into_iter()), since, &format!("the command {}", command.name()))
     }
 
     fn all_peers_speak(&self, version: u16) -> bool {

@@ -164,7 +164,7 @@ impl Proposer {
 
     /// Queues a command. `done` is called with its outcome, possibly before this returns.
     pub fn submit(&self, source: u64, command: Command, done: Done) {
-        let cost = command_bytes(&command);
+        let cost = command.size();
         let urgent = !can_piggyback(&command);
         let from = (source, submitter(source, &command));
         let now = (self.shared.now)();
@@ -489,39 +489,6 @@ fn submitter(source: u64, command: &Command) -> Submitter {
 /// Whether the command may be delayed to share an entry with others.
 fn can_piggyback(command: &Command) -> bool {
     matches!(command, Command::Settle(_) | Command::SettleUnwanted(_))
-}
-
-/// The approximate encoded size of a command.
-fn command_bytes(command: &Command) -> usize {
-    match command {
-        Command::Settle(settle) => {
-            let part = |p: &crate::core::machine::SettlePart| {
-                16 * p.sequences.range_count() + p.reason.len()
-            };
-            settle.parts.iter().map(part).sum()
-        }
-        Command::CountAttempts { sequences, .. }
-        | Command::ReplayLetters { sequences, .. }
-        | Command::ReplayLettersWithIds { sequences, .. }
-        | Command::DropLetters { sequences, .. } => 16 * sequences.range_count(),
-        Command::SettleUnwanted(_)
-        | Command::RecordJobs { .. }
-        | Command::Transact(_)
-        | Command::TransactIf(..)
-        | Command::EraseEvents { .. }
-        | Command::Redefine(_)
-        | Command::CopyRecords(_)
-        | Command::GiveUpLost { .. }
-        | Command::RecordStackTrace(_)
-        | Command::NoteCancelled(_)
-        | Command::SetSchedule { .. }
-        | Command::SetScheduleWithDeadline { .. } => Batch::command_bytes(command),
-        Command::Delay { events, .. } => 16 * events.len(),
-        Command::RecordLeases { leases, .. } => 48 * leases.run_count(),
-        Command::LoadPage { records, .. } => records.len(),
-        Command::ExpireLanes { lanes } => 12 * lanes.len(),
-        _ => command.publishes().map(|publish| publish.events.len()).sum(),
-    }
 }
 
 #[cfg(test)]

@@ -162,8 +162,11 @@ impl<E: RaftRuntime> Replica<E> {
         if let Command::SealPage { .. } = command {
             return self.0.proposer.submit(source, command, self.counting_refusals(done));
         }
-        let needed =
-            command.may_need_page().then(|| self.read(|machine| machine.page_needed_by(&command)));
+        let needed = command
+            .facts()
+            .page
+            .is_some()
+            .then(|| self.read(|machine| machine.page_needed_by(&command)));
         let Some(mut needed) = needed.flatten() else {
             return self.0.proposer.submit(source, command, done);
         };
