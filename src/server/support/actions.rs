@@ -10,12 +10,13 @@ use super::reports::{DroppedEvents, forecast_one};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{
-    BridgeUpdate, Direction, Forecast, Name, QosValues, QuotaSpec, Side, Start, TypePattern,
+    BridgeUpdate, Direction, ExpectedLoss, Forecast, LossKind, Name, QosValues, QuotaSpec, Side,
+    Start, TypePattern,
 };
 use crate::wire::admin::{
     AdminChanged, AdminServiceRequest as Request, Answer, BridgeRemoved, BridgeUpdated,
-    ChannelReport, Cut, FilterChanged, ProxyMoved, Purged, QosSpec, QuotaReport, Subscribed,
-    Target, UserChange, UserReport,
+    ChannelReport, Cut, Erased, Erasure, FilterChanged, ProxyMoved, Purged, QosSpec, QuotaReport,
+    Subscribed, Target, UserChange, UserReport,
 };
 
 type Admin = AdminClient<Network>;
@@ -108,6 +109,50 @@ pub async fn purge<'a>(
         "Proxy '{proxy}' of channel '{channel}' has {pending} pending. Skip {which}, so that they are never delivered?"
     );
     Ok(action.always_asked())
+}
+
+/// How far an erasure goes. Counting its events reads as much as erasing them, so it is done only on request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ErasureMode {
+    /// The result counts the events, and nothing changes.
+    DryRun,
+    /// The preview is empty.
+    Direct,
+    /// The preview counts the events.
+    WithPreview,
+}
+
+/// Call [`Erased::check`] on the result.
+pub async fn erase_events<'a>(
+    admin: &'a Admin,
+    channel: &'a Name,
+    erasure: &'a Erasure,
+    mode: ErasureMode,
+) -> Prepared<'a, Answer<Erased>> {
+    let mut forecast = Forecast::default();
+    if mode == ErasureMode::WithPreview {
+        let found = admin.erase_events(channel, erasure, true).await?.value;
+        let counts =
+            [(LossKind::History, found.erased), (LossKind::DeadLetters, found.dead_letters)];
+        for (kind, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
+            forecast.losses.push(ExpectedLoss::of_events(
+                kind,
+                (channel, None),
+                (count, count),
+                true,
+                0,
+            ));
+        }
+    }
+    let which = match erasure {
+        Erasure::Key(key) => format!("with the key '{}'", key.escape_debug()),
+        _ => "that pass the filter".into(),
+    };
+    let question = format!(
+        "Erase the events of channel '{channel}' {which} for good, even if they were not delivered yet?"
+    );
+    let result = admin.erase_events(channel, erasure, mode == ErasureMode::DryRun).boxed();
+    Ok(Action { preview: Preview { forecast, question, is_always_asked: false }, result })
 }
 
 pub async fn seek<'a>(

@@ -9,6 +9,7 @@ use super::{Reply, ok, warned};
 use crate::adapters::http::extract::{Json, Path};
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
+use crate::support::actions::{self, ErasureMode};
 use crate::types::Name;
 use crate::wire::admin::{Answer, Erased, Erasure};
 
@@ -49,8 +50,9 @@ async fn erase_events(
                 .hint("nothing was erased"));
         }
     };
-    let answer =
-        caller.admin().erase_events(&channel, &erasure, body.dry_run == Some(true)).await?;
+    let mode = if body.dry_run == Some(true) { ErasureMode::DryRun } else { ErasureMode::Direct };
+    let admin = caller.admin();
+    let answer = actions::erase_events(&admin, &channel, &erasure, mode).await?.result.await?;
     answer.value.check()?;
     ok(&warned(answer, warnings))
 }
