@@ -61,7 +61,7 @@ fn every_operation_that_changes_something_has_a_record() {
         assert_eq!(
             aqueduct::unstable::access::is_recorded(&request),
             request.is_change() && !steps.contains(&operation),
-            "describe {operation} in src/server/core/access/change.rs"
+            "the `record` of {operation} in client/src/wire/admin/operations.rs"
         );
     }
 }

@@ -10,11 +10,11 @@ use crate::types::{
 use crate::wire::admin::*;
 
 macro_rules! methods {
-    ($(
+    (|$($context:ident),*| $(
         $(#[$doc:meta])*
         $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
             -> $value:ty = $variant:ident
-        { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr }
+        { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr, $($others:tt)* }
     )*) => {
         impl<N: Net> AdminClient<N> {
             $(method! { $client $(#[$doc])* fn $name -> $value = $variant {

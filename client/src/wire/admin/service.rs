@@ -49,11 +49,11 @@ fn leader_unless(stale: bool) -> RunsOn {
 
 /// Expands to the tarpc service `AdminService`, and the properties of each request.
 macro_rules! service {
-    ($(
+    (|$($context:ident),*| $(
         $(#[$doc:meta])*
         $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
             -> $value:ty = $variant:ident
-        { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr }
+        { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr, $($others:tt)* }
     )*) => {
         /// The admin RPC service, which every node offers. Unless an operation says otherwise, a
         /// node that is not the leader forwards the request to the leader, or rejects it with the

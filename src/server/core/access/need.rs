@@ -130,11 +130,11 @@ impl<'a> Need<'a> {
 }
 
 macro_rules! needs {
-    ($(
+    (|$($context:ident),*| $(
         $(#[$doc:meta])*
         $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
             -> $value:ty = $variant:ident
-        { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr }
+        { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr, $($others:tt)* }
     )*) => {
         impl<'a> Need<'a> {
             /// The need of an admin request, from the table of operations.

@@ -7,7 +7,10 @@ use super::connections::Client;
 use super::values::Values;
 use crate::core::system::limits::RECORD_BYTES_MAX;
 use crate::types::{Code, ExpectedLoss};
-use crate::wire::admin::{AdminServiceResponse as Response, JobStage, SubjectCancelled};
+use crate::wire::admin::{
+    AdminServiceResponse as Response, Answer, JobStage, JobsCancelled, SubjectCancelled,
+    TimeChange, Transferred,
+};
 
 /// The most losses in one record.
 const LOSSES_MAX: usize = 8;
@@ -32,6 +35,43 @@ pub struct Record {
     pub error: Option<Code>,
 }
 
+/// What an answer says about the effect of its request.
+enum Outcome<'a> {
+    /// Whether it had any.
+    Changed(bool),
+    /// It acted on this many events, and kept them.
+    Events(u64),
+    /// It destroyed this many events, or took them from a proxy.
+    Dropped(u64),
+    Jobs(&'a JobsCancelled),
+    Subject(&'a SubjectCancelled),
+    Time(&'a TimeChange),
+    Leader(&'a Answer<Transferred>),
+}
+
+macro_rules! outcomes {
+    (|$admin:ident, $call:ident, $caller:ident, $answer:ident| $(
+        $(#[$doc:meta])*
+        $client:ident fn $name:ident($($(&$($life:lifetime)?)? $arg:ident $(as $alias:ident)?: $type:ty),*)
+            -> $value:ty = $variant:ident
+        { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr,
+          record: $record:expr, outcome: $outcome:expr, $($others:tt)* }
+    )*) => {
+        #[allow(unused_variables, reason = "most rows do not look at their answers")]
+        fn outcome(response: &Response) -> Option<Outcome<'_>> {
+            use Outcome::*;
+            match response {
+                $(Response::$variant(result) => {
+                    let $answer = result.as_ref().ok()?;
+                    $outcome
+                })*
+            }
+        }
+    };
+}
+
+aqueduct_client::admin_operations!(outcomes);
+
 impl Record {
     pub fn new(change: Change, old: Option<&Values>, new: Option<&Values>) -> Record {
         Record {
@@ -54,49 +94,30 @@ impl Record {
 
     /// Adds what a successful response says. Returns false if it says that nothing has changed.
     pub fn add_response(&mut self, response: &Response) -> bool {
-        match response {
-            Response::CreateProxy(Ok(answer)) => return answer.value.created,
-            Response::CreateWebhook(Ok(answer)) => return answer.value.proxy.created,
-            Response::SetSchedule(Ok(answer)) | Response::PauseSchedule(Ok(answer)) => {
-                return answer.value.changed;
-            }
-            Response::CancelMove(Ok(task)) => return task.is_some(),
-            Response::SetTime(Ok(answer)) => {
-                self.old = json!({ "time_ms": answer.value.before_ms });
-                self.new = json!({ "time_ms": answer.value.after_ms });
-                return answer.value.changed;
-            }
-            Response::Transfer(Ok(answer)) => {
-                self.old = json!({ "node": answer.answered_by });
-                self.new = json!({ "node": answer.value.leader });
-            }
-            Response::Purge(Ok(answer)) => self.set_dropped(answer.value.purged),
-            Response::DropLetters(Ok(answer)) => self.set_dropped(answer.value.dropped),
-            Response::GiveUpLost(Ok(answer)) => self.set_dropped(answer.value.given_up),
-            Response::EraseEvents(Ok(answer)) => {
-                self.set_dropped(answer.value.erased + answer.value.dead_letters);
-            }
-            Response::GiveUpJobs(Ok(answer)) => self.set_dropped(answer.value.done.len() as u64),
-            Response::CancelJobs(Ok(answer))
-            | Response::CancelJob(Ok(answer))
-            | Response::CancelJobById(Ok(answer)) => {
-                let cancelled = answer.value.jobs.iter().filter(|job| job.was != JobStage::Ended);
+        match outcome(response) {
+            None => {}
+            Some(Outcome::Changed(has_changed)) => return has_changed,
+            Some(Outcome::Events(events)) => self.events = Some(events),
+            Some(Outcome::Dropped(events)) => self.set_dropped(events),
+            Some(Outcome::Jobs(answer)) => {
+                let cancelled = answer.jobs.iter().filter(|job| job.was != JobStage::Ended);
                 self.set_dropped(cancelled.count() as u64);
             }
-            Response::CancelSubject(Ok(answer)) | Response::CancelPending(Ok(answer)) => {
-                let SubjectCancelled { cancelled, forgotten, .. } = answer.value;
+            Some(Outcome::Subject(&SubjectCancelled { cancelled, forgotten, .. })) => {
                 // The response names only the last of several cancelled events.
                 let count = cancelled.map_or(0, |_| self.dropped.max(1));
                 self.set_dropped(count + u64::from(forgotten.is_some() && forgotten != cancelled));
                 self.old = json!({ "seq": cancelled.or(forgotten) });
             }
-            Response::ReplayLetters(Ok(answer)) => self.events = Some(answer.value.replayed),
-            Response::RetryJobs(Ok(answer))
-            | Response::RetryWaitingJobs(Ok(answer))
-            | Response::StartJobs(Ok(answer)) => {
-                self.events = Some(answer.value.done.len() as u64);
+            Some(Outcome::Time(change)) => {
+                self.old = json!({ "time_ms": change.before_ms });
+                self.new = json!({ "time_ms": change.after_ms });
+                return change.changed;
             }
-            _ => {}
+            Some(Outcome::Leader(answer)) => {
+                self.old = json!({ "node": answer.answered_by });
+                self.new = json!({ "node": answer.value.leader });
+            }
         }
         self.events != Some(0)
     }
