@@ -20,7 +20,6 @@ use crate::core::access::{Principal, unknown_user};
 use crate::core::machine::KeyRecord;
 use crate::support::env::Watch;
 use crate::support::metrics::Sample;
-use crate::transport::Network;
 use crate::types::{Rejection, TokenDigest};
 use crate::wire::{Hello, Service};
 
@@ -84,10 +83,7 @@ impl Drop for Installed {
 }
 
 /// Serves the API on the node's HTTP port from now on, until the future is dropped.
-pub fn run(
-    context: &NodeContext,
-    services: Arc<Services<Network>>,
-) -> impl Future<Output = ()> + use<> {
+pub fn run(context: &NodeContext, services: Arc<Services>) -> impl Future<Output = ()> + use<> {
     let config = &context.settings;
     let network = |name| {
         let port =
@@ -125,7 +121,7 @@ fn without_token(config: &Settings) -> WithoutToken {
 }
 
 struct Tokens {
-    services: Arc<Services<Network>>,
+    services: Arc<Services>,
     current: Watch<Current>,
 }
 

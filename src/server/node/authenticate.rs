@@ -10,7 +10,6 @@ use crate::core::access::{Client, Kind, Principal, Registration, unknown_user};
 use crate::core::consensus::ClientRoute;
 use crate::core::session::unknown_member_cluster;
 use crate::support::env::Runtime;
-use crate::transport::Net;
 use crate::types::{Code, Rejection, TokenDigest};
 use crate::wire::{ClientOrigin, Hello, Service};
 
@@ -21,7 +20,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(5);
 
 /// Reviews the node's connections until it is dropped.
-pub async fn review_periodically<N: Net>(services: Arc<Services<N>>) {
+pub async fn review_periodically(services: Arc<Services>) {
     let access = &services.access;
     loop {
         services.node.env.sleep(REVIEW_EVERY).await;
@@ -31,7 +30,7 @@ pub async fn review_periodically<N: Net>(services: Arc<Services<N>>) {
     }
 }
 
-impl<N: Net> Services<N> {
+impl Services {
     /// The client of a connection whose hello the listener has accepted. A refusal is logged.
     pub(super) async fn authenticate<S>(
         &self,

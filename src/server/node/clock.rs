@@ -7,7 +7,6 @@ use tokio::time::{Instant, sleep};
 use crate::operations::admin::AdminContext;
 use crate::support::log::{info, warn};
 use crate::support::metrics::Sample;
-use crate::transport::{Net, Network};
 use crate::wire::admin::ClockWarning;
 
 /// The pause after a comparison.
@@ -18,7 +17,7 @@ const RETRY_FIRST: Duration = Duration::from_millis(100);
 const WARN_EVERY: Duration = Duration::from_secs(600);
 
 /// Warns while they disagree. Never completes.
-pub async fn watch(admin: AdminContext<Network>) {
+pub async fn watch(admin: AdminContext) {
     let (mut leadership, mut retry) = (admin.replica().leadership(), RETRY_FIRST);
     let (mut of_cluster, mut of_node) = (Warned::default(), Warned::default());
     loop {
@@ -66,7 +65,7 @@ impl Warned {
 }
 
 /// Adds the offset, if it is known.
-pub fn metrics<N: Net>(admin: &AdminContext<N>, sample: &mut Sample) {
+pub fn metrics(admin: &AdminContext, sample: &mut Sample) {
     if let Some(ms) = *admin.clock_offset_ms().lock() {
         let help = "This node's clock minus the cluster's time.";
         sample.gauge("clock_offset_seconds", help, ms as f64 / 1e3);

@@ -14,7 +14,6 @@ use crate::core::system::{Announcer, Kind};
 use crate::operations::admin::AdminContext;
 use crate::support::log::{error, info, warn};
 use crate::support::metrics::Sample;
-use crate::transport::Network;
 use crate::types::NodeId;
 use crate::wire::admin::{NodeDifference, NodeReport, Role};
 
@@ -59,7 +58,7 @@ impl Handle {
 
 /// Runs while the node is in service. Never completes.
 pub async fn run(
-    admin: AdminContext<Network>,
+    admin: AdminContext,
     announcer: Announcer,
     handle: Handle,
     audit_interval: Duration,
@@ -68,7 +67,7 @@ pub async fn run(
 }
 
 /// A follower's checkpoint stays due, so that changes of leader cannot postpone the audit.
-async fn commit_checkpoints(admin: &AdminContext<Network>, interval: Duration) {
+async fn commit_checkpoints(admin: &AdminContext, interval: Duration) {
     if interval.is_zero() {
         return;
     }
@@ -80,7 +79,7 @@ async fn commit_checkpoints(admin: &AdminContext<Network>, interval: Duration) {
     }
 }
 
-async fn compare(admin: &AdminContext<Network>, announcer: &Announcer, handle: &Handle) {
+async fn compare(admin: &AdminContext, announcer: &Announcer, handle: &Handle) {
     let mut leadership = admin.replica().leadership();
     let mut reported = Vec::new();
     loop {
@@ -99,7 +98,7 @@ async fn compare(admin: &AdminContext<Network>, announcer: &Announcer, handle: &
 }
 
 async fn compare_once(
-    admin: &AdminContext<Network>,
+    admin: &AdminContext,
     announcer: &Announcer,
     reported: &mut Vec<NodeDifference>,
 ) -> Counts {

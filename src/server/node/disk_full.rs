@@ -19,7 +19,7 @@ use crate::core::storage::{self, Ballast, StorageError};
 use crate::core::system::Kind;
 use crate::support::env::Runtime;
 use crate::support::log::{info, warn};
-use crate::transport::{Listener, Network};
+use crate::transport::Listener;
 use crate::types::{Code, Rejection, limits};
 
 /// Interval between checks of the free space.
@@ -35,7 +35,7 @@ pub async fn serve(
     let state = format!("{DISK_FULL}: {full}");
     warn!("{state}; this node takes no part until there is room");
     let (sockets, http) = context.bind().await?;
-    let health = Health::<Network>::starting(context.ports.clone());
+    let health = Health::starting(context.ports.clone());
     health.set_unavailable(&state);
     announce(Announcement::DiskFull {
         reason: full.to_string(),

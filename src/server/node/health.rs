@@ -30,7 +30,6 @@ use crate::operations::handover;
 use crate::support::env::{OneAtATime, TokioRuntime, Watch, WatchSender, watch};
 use crate::support::metrics::Sample;
 use crate::support::tls::TlsMode;
-use crate::transport::Net;
 
 /// State of a node that is in service but has too little disk space for publishes.
 pub const DISK_SHORT: &str = "disk short";
@@ -38,10 +37,11 @@ pub const DISK_SHORT: &str = "disk short";
 pub const DISK_FULL: &str = "disk full";
 
 /// The health of a node during one run, from startup to shutdown. Cheap to clone.
-pub struct Health<N>(Arc<Inner<N>>);
+#[derive(Clone)]
+pub struct Health(Arc<Inner>);
 
-struct Inner<N> {
-    phase: Mutex<Phase<N>>,
+struct Inner {
+    phase: Mutex<Phase>,
     ports: Ports,
     handover: handover::Handle,
     comparison: comparison::Handle,
@@ -54,21 +54,15 @@ struct Inner<N> {
     scrapes: OneAtATime,
 }
 
-enum Phase<N> {
+enum Phase {
     /// Out of service, with the reason.
     Unavailable(String),
-    Serving(Arc<Services<N>>),
+    Serving(Arc<Services>),
 }
 
-impl<N> Clone for Health<N> {
-    fn clone(&self) -> Self {
-        Health(self.0.clone())
-    }
-}
-
-impl<N> Health<N> {
+impl Health {
     /// The health of a node that is starting.
-    pub fn starting(ports: Ports) -> Health<N> {
+    pub fn starting(ports: Ports) -> Health {
         let phase = Mutex::new(Phase::Unavailable("starting".into()));
         let (left, left_seen) = watch(false);
         let (http_addr, stopping) = (Mutex::default(), AtomicBool::new(false));
@@ -119,7 +113,7 @@ impl<N> Health<N> {
     }
 
     /// Marks the node as in service.
-    pub fn set_serving(&self, services: Arc<Services<N>>) {
+    pub fn set_serving(&self, services: Arc<Services>) {
         self.set(Phase::Serving(services));
     }
 
@@ -133,11 +127,11 @@ impl<N> Health<N> {
         self.0.stopping.store(true, Ordering::Relaxed);
     }
 
-    fn set(&self, phase: Phase<N>) {
+    fn set(&self, phase: Phase) {
         *self.0.phase.lock() = phase;
     }
 
-    fn services(&self) -> Result<Arc<Services<N>>, String> {
+    fn services(&self) -> Result<Arc<Services>, String> {
         match &*self.0.phase.lock() {
             Phase::Unavailable(why) => Err(why.clone()),
             Phase::Serving(services) => Ok(services.clone()),
@@ -145,7 +139,7 @@ impl<N> Health<N> {
     }
 }
 
-impl<N: Net> LocalNode for Health<N> {
+impl LocalNode for Health {
     fn state(&self) -> String {
         if self.0.stopping.load(Ordering::Relaxed) {
             return "stopping".into();
@@ -178,7 +172,7 @@ impl<N: Net> LocalNode for Health<N> {
     }
 }
 
-impl<N: Net> HealthSource for Health<N> {
+impl HealthSource for Health {
     fn ready(&self) -> Result<(), String> {
         if self.0.stopping.load(Ordering::Relaxed) {
             return Err("stopping".into());
@@ -260,7 +254,7 @@ fn process_metrics(sample: &mut Sample) {
     sample.gauge("process_threads", "Threads.", usage.threads as f64);
 }
 
-impl<N: Net> Services<N> {
+impl Services {
     async fn gather(&self, sample: &mut Sample) {
         self.replica_metrics(sample);
         self.connection_metrics(sample);

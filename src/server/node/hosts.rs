@@ -11,7 +11,6 @@ use crate::operations::hosts::pool_counts;
 use crate::support::env::load::LoadMeter;
 use crate::support::log::debug;
 use crate::support::metrics::Sample;
-use crate::transport::Network;
 use crate::types::{HOST_REPORT_EVERY_MS, HostLoad};
 use crate::wire::admin::HostList;
 
@@ -20,7 +19,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(HOST_REPORT_EVERY_MS);
 const REVIEW_EVERY: Duration = Duration::from_millis(100);
 
 /// Reports this node's load, and watches all hosts while it leads. Never completes.
-pub async fn run(admin: AdminContext<Network>, data_dir: PathBuf) {
+pub async fn run(admin: AdminContext, data_dir: PathBuf) {
     let load = watch::Sender::new(HostLoad::default());
     tokio::join!(measure(data_dir, &load), report(&admin, load.subscribe()), review(&admin));
 }
@@ -41,7 +40,7 @@ async fn measure(data_dir: PathBuf, load: &watch::Sender<HostLoad>) {
     }
 }
 
-async fn report(admin: &AdminContext<Network>, load: watch::Receiver<HostLoad>) {
+async fn report(admin: &AdminContext, load: watch::Receiver<HostLoad>) {
     let mut leadership = admin.replica().leadership();
     loop {
         let next = sleep(REPORT_EVERY);
@@ -59,7 +58,7 @@ async fn report(admin: &AdminContext<Network>, load: watch::Receiver<HostLoad>) 
     }
 }
 
-async fn review(admin: &AdminContext<Network>) {
+async fn review(admin: &AdminContext) {
     let mut leadership = admin.replica().leadership();
     while leadership.wait_for(|now| now.tenure.is_some()).await.is_some() {
         if let Err(error) = admin.review_hosts().await {

@@ -60,7 +60,7 @@ pub async fn warn_of_other_clusters(context: &NodeContext, mine: ClusterId) {
 /// # Errors
 /// [`NodeError::Removed`] if the cluster says that this node is not a member.
 pub async fn register(
-    admin_context: &AdminContext<Network>,
+    admin_context: &AdminContext,
     member: &Member,
     seed_peers: &[String],
     net: &Network,
@@ -82,7 +82,7 @@ pub async fn register(
 /// One attempt to register. It ends early if it finds members at new addresses, and adds those to
 /// `seed_peers`.
 async fn try_register(
-    admin_context: &AdminContext<Network>,
+    admin_context: &AdminContext,
     member: &Member,
     seed_peers: &mut BTreeSet<String>,
     net: &Network,
@@ -134,7 +134,7 @@ fn retry(why: &str) -> AdminError {
 /// Waits until this node or one of `servers` knows peer addresses that are not in `servers`, and
 /// returns them. Returns none if the cluster token changes, so that the caller begins again.
 async fn find_moved_members(
-    admin_context: &AdminContext<Network>,
+    admin_context: &AdminContext,
     member: &Member,
     servers: &[String],
     net: &Network,
@@ -216,7 +216,7 @@ pub fn peer_client_of(
 /// An admin client that talks to this node's cluster only: a member's old address may belong to
 /// another cluster by now.
 fn member_client(
-    admin_context: &AdminContext<Network>,
+    admin_context: &AdminContext,
     servers: Vec<String>,
     net: &Network,
     patience: Duration,

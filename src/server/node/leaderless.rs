@@ -10,7 +10,6 @@ use super::health::Health;
 use crate::core::consensus::{Member, Replica};
 use crate::support::env::TokioRuntime;
 use crate::support::log::warn;
-use crate::transport::Network;
 use crate::types::{ClusterId, advice};
 
 /// How long an election may take before the other voters are asked, and the pause between rounds.
@@ -22,7 +21,7 @@ const DISK_WAIT_MAX: Duration = Duration::from_secs(1);
 pub async fn explain_outages(
     context: &NodeContext,
     replica: &Replica<TokioRuntime>,
-    health: &Health<Network>,
+    health: &Health,
 ) -> std::convert::Infallible {
     let mut leadership = replica.leadership();
     while leadership.wait_for(|now| now.leader.is_none()).await.is_some() {

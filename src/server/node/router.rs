@@ -20,7 +20,7 @@ use crate::operations::admin::{AdminContext, AdminHandler, Caller, UnavailableHa
 use crate::support::env::{Runtime, TokioRuntime};
 use crate::support::log::{debug, warn};
 use crate::support::version;
-use crate::transport::{ByteStream, Net, Stream, reunite, split};
+use crate::transport::{ByteStream, Network, Stream, reunite, split};
 use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
 use crate::wire::admin::{NodeReport, Role, SnapshotReport};
 use crate::wire::{ClientOrigin, Greeting, Service};
@@ -30,9 +30,9 @@ use aqueduct_client::unstable::{RequestHandler, serve_requests};
 pub const ADMIN_GRACE: Duration = Duration::from_millis(300);
 
 /// The components that serve a node's connections.
-pub struct Services<N> {
-    pub node: Node<N, TokioRuntime>,
-    pub admin_context: AdminContext<N>,
+pub struct Services {
+    pub node: Node<Network, TokioRuntime>,
+    pub admin_context: AdminContext,
     pub connections: ConnectionCounts,
     /// At this many sessions, relayed clients are refused: they share the peer port with the
     /// members.
@@ -69,15 +69,10 @@ impl Drop for ConnectionGuard<'_> {
 }
 
 /// The connection handler of a node in service. Cheap to clone.
-pub struct Router<N>(pub Arc<Services<N>>);
+#[derive(Clone)]
+pub struct Router(pub Arc<Services>);
 
-impl<N> Clone for Router<N> {
-    fn clone(&self) -> Self {
-        Router(self.0.clone())
-    }
-}
-
-impl<N: Net> ConnectionHandler for Router<N> {
+impl ConnectionHandler for Router {
     fn cluster(&self) -> Option<ClusterId> {
         Some(self.0.node.identity.cluster)
     }
@@ -101,7 +96,7 @@ impl<N: Net> ConnectionHandler for Router<N> {
     }
 }
 
-impl<N: Net> Services<N> {
+impl Services {
     async fn serve_client<S: ByteStream + Sync>(&self, connection: Connection<S>) {
         let client = match self.authenticate(&connection).await {
             Ok(client) => client,

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use crate::operations::admin::AdminContext;
 use crate::support::log::warn;
 use crate::support::metrics::Sample;
-use crate::transport::Network;
 use crate::types::Name;
 use crate::wire::admin::ScheduleStall;
 
@@ -17,7 +16,7 @@ const WARN_EVERY: Duration = Duration::from_secs(3600);
 const WARNINGS_MAX: usize = 20;
 
 /// Never completes.
-pub(super) async fn log_stalls(admin: &AdminContext<Network>) {
+pub(super) async fn log_stalls(admin: &AdminContext) {
     let mut warned: BTreeMap<(Name, Name, String), Instant> = BTreeMap::new();
     let key =
         |stall: &ScheduleStall| (stall.channel.clone(), stall.name.clone(), stall.cause.clone());

@@ -51,13 +51,13 @@ const LEADERLESS_MAX: Duration = Duration::from_secs(3);
 
 /// The running components of a node.
 pub struct RunningNode {
-    services: Arc<Services<Network>>,
+    services: Arc<Services>,
     replica: Replica<TokioRuntime>,
     member: Member,
     /// Peer addresses to register with besides those in the membership: those of the settings, and
     /// those learned by joining.
     seed_peers: Vec<String>,
-    health: Health<Network>,
+    health: Health,
     /// Whether the log had no membership at the start. Such a node is not ready until it is a
     /// voter.
     fresh: bool,
@@ -141,7 +141,7 @@ impl RunningNode {
         mut storage: Storage,
         member: Member,
         mut seed_peers: Vec<String>,
-        health: Health<Network>,
+        health: Health,
     ) -> Result<RunningNode, NodeError> {
         let (config, env) = (&context.settings, &context.env);
         let Ports { credentials, access, .. } = &context.ports;

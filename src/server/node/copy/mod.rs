@@ -23,7 +23,6 @@ use crate::operations::admin::{Occupant, OccupantProbe};
 use crate::support::env::TokioRuntime;
 use crate::support::log::warn;
 use crate::support::planted::{Bug, planted};
-use crate::transport::Network;
 use crate::types::advice;
 
 /// The time limit of a connection. It allows for one lost packet.
@@ -88,7 +87,7 @@ impl CopyCheck<'_> {
     pub async fn before_move(
         &self,
         replica: &Replica<TokioRuntime>,
-        health: &Health<Network>,
+        health: &Health,
     ) -> Option<String> {
         let mut hung_at: Option<Instant> = None;
         loop {
@@ -208,7 +207,7 @@ impl CopyCheck<'_> {
         }
     }
 
-    fn probe(&self) -> OccupantProbe<Network> {
+    fn probe(&self) -> OccupantProbe {
         let credentials = &self.context.ports.credentials;
         OccupantProbe {
             net: credentials.tls().peer_network(),

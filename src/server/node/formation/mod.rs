@@ -72,7 +72,7 @@ pub async fn find_cluster(
     context: &NodeContext,
     member: &Member,
     listeners: &Sockets,
-    health: &Health<Network>,
+    health: &Health,
 ) -> Result<Option<Admission>, NodeError> {
     let config = &context.settings;
     // Saved peers mean that this directory belonged to a cluster, so it never founds one.

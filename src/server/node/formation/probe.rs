@@ -19,7 +19,7 @@ use crate::node::assembly::welcome;
 use crate::node::context::NodeContext;
 use crate::node::health::Health;
 use crate::node::http::HealthSource;
-use crate::transport::{Net, Network, Stream, exchange};
+use crate::transport::{Net, Stream, exchange};
 use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
 use crate::wire::{Greeting, Hello, PROTOCOL_VERSION, Service, Welcome};
 
@@ -136,10 +136,10 @@ impl Founding {
 /// The connection handler of a node without data. It answers probes, and tells all others what the node
 /// waits for.
 #[derive(Clone)]
-pub struct EmptyRouter(Arc<(Founding, Health<Network>)>);
+pub struct EmptyRouter(Arc<(Founding, Health)>);
 
 impl EmptyRouter {
-    pub fn new(founding: Founding, health: Health<Network>) -> EmptyRouter {
+    pub fn new(founding: Founding, health: Health) -> EmptyRouter {
         EmptyRouter(Arc::new((founding, health)))
     }
 }

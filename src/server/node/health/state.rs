@@ -14,7 +14,6 @@ use crate::core::machine::{Channel, Proxy};
 use crate::node::router::Services;
 use crate::node::{hosts, schedules, system};
 use crate::support::metrics::Sample;
-use crate::transport::Net;
 use crate::types::Name;
 use crate::types::{ChannelId, FilterErrors, ProxyActivity, ProxyId, Timestamp};
 use crate::wire::admin::{
@@ -45,7 +44,7 @@ pub(super) struct State {
 }
 
 impl State {
-    pub async fn of<N: Net>(services: &Services<N>) -> State {
+    pub async fn of(services: &Services) -> State {
         let subscriber_errors = services.node.sessions.delivery.subscriber_filter_errors().await;
         let admin = &services.admin_context;
         let leads = admin.leadership().tenure.is_some();

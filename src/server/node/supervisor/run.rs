@@ -16,7 +16,7 @@ use crate::node::serving::RunningNode;
 use crate::node::sockets::Sockets;
 use crate::node::{http, names, quarantine};
 use crate::support::log::warn;
-use crate::transport::{Listener, Network};
+use crate::transport::Listener;
 use crate::types::NodeId;
 
 /// How long the last run waits for its remaining tasks to release the data directory.
@@ -27,7 +27,7 @@ pub struct Run {
     listeners: Sockets,
     http_addr: String,
     http_shutdown: http::Shutdown,
-    health: Health<Network>,
+    health: Health,
     /// Dropping the set aborts its tasks on every return path.
     background: JoinSet<()>,
 }

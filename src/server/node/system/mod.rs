@@ -19,7 +19,6 @@ use crate::core::machine::Channel;
 use crate::core::system::{Announcer, Kind};
 use crate::operations::admin::AdminContext;
 use crate::support::metrics::Sample;
-use crate::transport::Network;
 
 /// How often the members, the bridges and the disk are looked at.
 const WATCH_EVERY: Duration = Duration::from_millis(200);
@@ -29,19 +28,19 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const CREATION_MAX: Duration = Duration::from_secs(2);
 
 /// Runs while the node is in service. Never completes.
-pub async fn run(admin: AdminContext<Network>, announcer: Announcer) {
+pub async fn run(admin: AdminContext, announcer: Announcer) {
     tokio::join!(watch(&admin, &announcer), send::forever(&admin, &announcer), log_stalls(&admin));
 }
 
 /// Waits until a new cluster has the channel, so that a client finds it right after the ready line.
-pub async fn wait_for_channel(admin: &AdminContext<Network>) {
+pub async fn wait_for_channel(admin: &AdminContext) {
     if !admin.has_system_channel() {
         // After a failure `watch` tries again.
         let _ = tokio::time::timeout(CREATION_MAX, admin.announce(&[])).await;
     }
 }
 
-async fn watch(admin: &AdminContext<Network>, announcer: &Announcer) {
+async fn watch(admin: &AdminContext, announcer: &Announcer) {
     let (replica, mut leadership) = (admin.replica(), admin.replica().leadership());
     let (mut members, mut bridges) = (MemberWatch::new(admin.me()), None);
     let mut was_short = false;

@@ -7,7 +7,6 @@ use crate::core::system::limits::BATCH_MAX;
 use crate::core::system::{Announcement, Announcer};
 use crate::operations::admin::AdminContext;
 use crate::support::log::debug;
-use crate::transport::Network;
 use crate::types::{NodeId, Rejection};
 use crate::wire::admin::{AdminServiceClient, SystemEvent};
 
@@ -16,7 +15,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Empties the queue whenever there is a leader. Never completes.
-pub async fn forever(admin: &AdminContext<Network>, announcer: &Announcer) {
+pub async fn forever(admin: &AdminContext, announcer: &Announcer) {
     loop {
         let batch = announcer.next(BATCH_MAX).await;
         let last = batch.last().map_or(0, |last| last.number);
@@ -31,7 +30,7 @@ pub async fn forever(admin: &AdminContext<Network>, announcer: &Announcer) {
     }
 }
 
-async fn send(admin: &AdminContext<Network>, events: Vec<SystemEvent>) -> Result<(), Rejection> {
+async fn send(admin: &AdminContext, events: Vec<SystemEvent>) -> Result<(), Rejection> {
     let ClientRoute::Elsewhere(leader) = admin.route().await? else {
         return admin.announce(&events).await;
     };

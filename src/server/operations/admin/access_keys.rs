@@ -3,11 +3,10 @@
 use super::context::{AdminContext, after_change};
 use crate::core::access::random_bytes;
 use crate::core::machine::{Calendar, Command, KeyRecord, unknown_access_key, unknown_user};
-use crate::transport::Net;
 use crate::types::{AccessKey, Name, Rejection, TokenDigest};
 use crate::wire::admin::{AccessKeyList, AccessKeyReport};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Gives a user an access key.
     pub(crate) async fn add_access_key(
         &self,

@@ -9,14 +9,13 @@ use super::rejections::find_proxy;
 use crate::core::machine::{ArchiveNote, ArchiveRecord, Command};
 use crate::core::offline::ArchivedLog;
 use crate::support::env::Runtime;
-use crate::transport::Net;
 use crate::types::{Code, LaneId, Name, Rejection, limits};
 use crate::wire::admin::{ArchiveProgress, ArchiveReport, BackupPiece};
 
 /// The lag from which an archive is reported as late. The alert in `deploy/monitoring` has the same.
 const LATE_MS: u64 = 300_000;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     pub(crate) async fn backup_log(&self, after: Option<u64>) -> Result<BackupPiece, Rejection> {
         let replica = self.replica().clone();
         let now = replica.now();

@@ -7,7 +7,6 @@ use super::context::AdminContext;
 use super::rejections::unexpected_reply;
 use crate::core::machine::{Command, Reply};
 use crate::support::env::Runtime;
-use crate::transport::Net;
 use crate::types::{Code, Rejection};
 use crate::wire::admin::{AdminServiceClient, Audit, NodeAudit};
 
@@ -16,7 +15,7 @@ const AUDIT_WAIT: Duration = Duration::from_secs(8);
 /// How often a node checks whether it has reached the checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Commits a checkpoint and returns its log index.
     pub async fn checkpoint(&self) -> Result<u64, Rejection> {
         match self.execute(Command::Checkpoint).await? {

@@ -10,7 +10,6 @@ use super::context::AdminContext;
 use super::state::backups::State;
 use crate::core::storage::{BackupFiles, StorageError};
 use crate::support::env::Runtime;
-use crate::transport::Net;
 use crate::types::{Code, Rejection, advice, limits};
 use crate::wire::admin::{BackupFile, BackupPiece, BackupPlan};
 
@@ -19,7 +18,7 @@ const PLAN_WAIT: Duration = Duration::from_secs(2);
 /// How often that request checks for the snapshot.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Begins a backup that covers the log at least up to `index`, and returns its id.
     pub fn backup_begin(&self, index: u64) -> Result<u64, Rejection> {
         let env = self.env();

@@ -8,7 +8,6 @@ use super::context::AdminContext;
 use crate::adapters::bridge::{BridgeState, BridgeStatus, LegState, Observed};
 use crate::core::delivery::MachinePair;
 use crate::core::machine::{Bridge, Calendar, Machine};
-use crate::transport::Net;
 use crate::types::{ClusterId, Direction, Leg, Name, Outcome, ProxyId, Timestamp};
 use crate::wire::admin::{
     BridgeDetailList, BridgeDetails, BridgeLag, BridgeList, BridgeReport, ClusterNode,
@@ -21,7 +20,7 @@ const LEDGER_CURRENT_MS: u64 = 4_000;
 /// The ledgers of the export proxies, which only the leader knows exactly.
 type Ledgers = BTreeMap<ProxyId, LegLedger>;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Reports all bridges, sorted by name. The lag of exports includes events that are not due yet.
     pub fn bridges(&self) -> BridgeList {
         self.reports_with(&Ledgers::new()).0

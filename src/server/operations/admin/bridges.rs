@@ -13,7 +13,7 @@ use crate::core::filter;
 use crate::core::machine::{Bridge, Command, Machine, Reply};
 use crate::support::env::Runtime;
 use crate::support::log::warn;
-use crate::transport::{Net, Network};
+use crate::transport::Network;
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, Code, Direction, Leg, Name, Rejection, Subscription,
     TokenDigest, advice,
@@ -23,7 +23,7 @@ use crate::wire::admin::{BridgeChange, BridgeCheck, BridgeRemoved, BridgeReport,
 /// The time limit for removing a bridge's proxies at the peer.
 const PEER_WAIT: Duration = Duration::from_secs(3);
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Defines a bridge.
     pub async fn define_bridge(
         &self,

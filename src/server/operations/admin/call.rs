@@ -4,7 +4,6 @@ use tarpc::context::Context;
 
 use super::context::AdminContext;
 use crate::core::access::Principal;
-use crate::transport::Net;
 use crate::types::Rejection;
 use crate::wire::admin::{
     AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, BackupBegun,
@@ -15,8 +14,8 @@ use aqueduct_client::unstable::{RequestHandler, mismatched_response};
 type Answered<T> = Result<Answer<T>, Rejection>;
 
 /// An authorized request on the node that executes it, which is the leader if the request needs one.
-pub(super) struct Call<'a, N> {
-    pub admin: &'a AdminContext<N>,
+pub(super) struct Call<'a> {
+    pub admin: &'a AdminContext,
     pub principal: &'a Principal,
     pub context: Context,
     /// Whether another member has forwarded the request.
@@ -25,7 +24,7 @@ pub(super) struct Call<'a, N> {
     pub handler: &'a dyn RequestHandler,
 }
 
-impl<N: Net> Call<'_, N> {
+impl Call<'_> {
     /// Confirms leadership with a majority, then runs `read`, which makes it linearizable.
     pub async fn read<T>(&self, read: impl Future<Output = Result<T, Rejection>>) -> Answered<T> {
         self.read_unless(false, read).await

@@ -15,14 +15,13 @@ use super::scan::{Candidates, Criteria, Selected};
 use crate::core::delivery::committed_cancellation;
 use crate::core::machine::{CancelledJobs, Channel, Command, Proxy};
 use crate::support::reports::id_filter;
-use crate::transport::Net;
 use crate::types::{Code, Name, ProxyId, QosKey, Rejection, Seq, advice, limits};
 use crate::wire::admin::{JobRef, JobStage, JobsCancelled};
 
 /// How long the id of a cancelled job is known in a channel without results.
 const NOTES_KEPT_MS: u64 = 24 * 3600 * 1000;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Settles pending events as `skipped`, and answers when that is committed.
     pub(crate) async fn cancel_jobs(
         &self,

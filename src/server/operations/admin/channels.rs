@@ -13,11 +13,10 @@ use crate::core::delivery::{MachinePair, StateCopy};
 use crate::core::machine::{Channel, Command};
 use crate::core::session::Suppliers;
 use crate::support::env::TokioRuntime;
-use crate::transport::Net;
 use crate::types::{Name, Rejection, limits};
 use crate::wire::admin::{ChannelList, ChannelReport, ProxyReport};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Like [`Self::read_state`], for a read that visits all channels or proxies.
     pub(super) async fn read_copy<T: Send + 'static>(
         &self,

@@ -8,7 +8,6 @@ use super::state::reports::LatestReports;
 use crate::core::machine::{ClusterReportRecord, Command, ReporterId};
 use crate::core::session::unknown_member_cluster;
 use crate::support::log::debug;
-use crate::transport::Net;
 use crate::types::{
     ChannelSet, Code, MemberCluster, Name, Rejection, Timestamp, TokenDigest, limits,
 };
@@ -34,7 +33,7 @@ fn differ(a: &ClusterReport, b: &ClusterReport) -> bool {
     without_lag(a) != without_lag(b)
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Lists the member clusters, then other clusters that have sent a report.
     pub async fn clusters(&self) -> ClusterList {
         let (members, replicated): (Vec<_>, LatestReports) = self.replica().read(|machine| {

@@ -10,7 +10,6 @@ use super::context::AdminContext;
 use crate::core::access::{ConnectionInfo, Kind};
 use crate::core::delivery::{ConsumerSource, SessionConsumers, SessionId};
 use crate::core::machine::Machine;
-use crate::transport::Net;
 use crate::types::{Code, LaneId, NodeId, Rejection, advice};
 use crate::wire::admin::{
     AdminServiceClient, ConnectionConsumer, ConnectionLane, ConnectionList, ConnectionReport,
@@ -55,7 +54,7 @@ impl fmt::Display for ConnectionId {
     }
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Lists the connections of all nodes, which are asked in parallel.
     pub(crate) async fn connections(&self, deadline: Instant) -> Result<ConnectionList, Rejection> {
         let wait = MEMBER_WAIT.min(deadline.saturating_duration_since(Instant::now()) / 2);

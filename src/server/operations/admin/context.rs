@@ -24,7 +24,7 @@ use crate::core::intake::SourceId;
 use crate::core::machine::{Calendar, Command, Reply};
 use crate::core::session;
 use crate::support::env::{OneAtATime, Runtime, TokioRuntime, Watch};
-use crate::transport::Net;
+use crate::transport::Network;
 use crate::types::{ClusterId, Code, NodeId, Rejection, Timestamp, TokenDigest, advice};
 use crate::wire::admin::Answer;
 
@@ -54,7 +54,7 @@ pub trait LocalNode: Send + Sync + 'static {
 }
 
 /// The dependencies of an [`AdminContext`].
-pub struct Options<N> {
+pub struct Options {
     pub replica: Replica<TokioRuntime>,
     pub delivery: delivery::Handle,
     /// The lanes connected to this node.
@@ -65,7 +65,7 @@ pub struct Options<N> {
     pub bridges: bridge::Handle,
     /// Best-effort channels, while this node leads.
     pub transient: delivery::Transient,
-    pub net: N,
+    pub net: Network,
     pub env: TokioRuntime,
     pub cluster: ClusterId,
     /// The incarnation of this process, which it presents to peers.
@@ -74,10 +74,11 @@ pub struct Options<N> {
 }
 
 /// The admin service's state and operations on one node. Cheap to clone.
-pub struct AdminContext<N>(Arc<Inner<N>>);
+#[derive(Clone)]
+pub struct AdminContext(Arc<Inner>);
 
-struct Inner<N> {
-    options: Options<N>,
+struct Inner {
+    options: Options,
     access: Access,
     webhooks: webhook::Handle,
     leadership: Watch<Leadership>,
@@ -103,20 +104,14 @@ struct Inner<N> {
     time_change: tokio::sync::RwLock<()>,
 }
 
-impl<N> Clone for AdminContext<N> {
-    fn clone(&self) -> Self {
-        AdminContext(self.0.clone())
-    }
-}
-
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Creates the context and starts the task that follows leadership.
     pub(crate) fn start(
-        options: Options<N>,
+        options: Options,
         access: Access,
         webhooks: webhook::Handle,
         deployment: Deployment,
-    ) -> AdminContext<N> {
+    ) -> AdminContext {
         let leadership = options.replica.leadership();
         let leader_seen_at = parking_lot::Mutex::default();
         let admin = AdminContext(Arc::new(Inner {
@@ -175,7 +170,7 @@ impl<N: Net> AdminContext<N> {
         &self.0.options.replica
     }
 
-    pub(super) fn options(&self) -> &Options<N> {
+    pub(super) fn options(&self) -> &Options {
         &self.0.options
     }
 

@@ -18,7 +18,6 @@ use super::context::AdminContext;
 use super::occupant::{Occupant, OccupantProbe};
 use crate::core::consensus::Member;
 use crate::support::planted::{Bug, planted};
-use crate::transport::Net;
 use crate::types::{Code, NodeId, Rejection, advice};
 use crate::wire::Hello;
 use crate::wire::admin::{self, AdminServiceClient, NodeReport, Role};
@@ -58,7 +57,7 @@ impl Processes {
     }
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Refuses a connection in the name of a member, if another process has that member's address.
     pub(crate) async fn check_caller(&self, hello: &Hello) -> Result<(), Rejection> {
         let Some(member) = hello.node.and_then(|node| self.guarded(node)) else { return Ok(()) };
@@ -161,7 +160,7 @@ impl<N: Net> AdminContext<N> {
         occupant
     }
 
-    fn probe(&self, node: NodeId) -> OccupantProbe<N> {
+    fn probe(&self, node: NodeId) -> OccupantProbe {
         OccupantProbe {
             net: self.options().net.clone(),
             token: self.replica().token(),

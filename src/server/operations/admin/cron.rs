@@ -14,7 +14,6 @@ use crate::core::cron::{self, Clashes, Destination, Times};
 use crate::core::delivery::Blocked;
 use crate::core::machine::{Command, Overdue, Schedule, unknown_schedule};
 use crate::core::system::{Announcer, Kind};
-use crate::transport::Net;
 use crate::types::{ChannelId, CloudDefaults, Code, Name, Rejection, Right, Seq, Timestamp};
 use crate::wire::admin::{ScheduleList, ScheduleReport, ScheduleSpec};
 
@@ -22,7 +21,7 @@ use crate::wire::admin::{ScheduleList, ScheduleReport, ScheduleSpec};
 const FIRING_WAIT_MAX: Duration = Duration::from_secs(2);
 const FIRING_CHECK: Duration = Duration::from_millis(10);
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     pub(crate) async fn set_schedule(
         &self,
         channel: &Name,

@@ -11,7 +11,6 @@ use super::scan::off_runtime;
 use crate::core::cron::Times;
 use crate::core::delivery::Blocked;
 use crate::core::machine::{Channel, Machine, Schedule, unknown_schedule};
-use crate::transport::Net;
 use crate::types::{Name, Rejection, Seq, Timestamp, advice};
 use crate::wire::admin::{ScheduleReport, ScheduleStall, ScheduleStallList};
 
@@ -31,7 +30,7 @@ pub(super) struct Observed {
     now: Timestamp,
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     pub(crate) async fn stalled_schedules(&self) -> Result<ScheduleStallList, Rejection> {
         let mut list = ScheduleStallList::default();
         list.schedules = self.schedule_stalls().await?;

@@ -12,14 +12,13 @@ use crate::core::machine::{
     Channel, Command, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
 };
 use crate::support::env::Runtime;
-use crate::transport::Net;
 use crate::types::{ChannelId, Code, Name, PayloadKey, Rejection, Seq, SeqRanges, advice, limits};
 use crate::wire::admin::{
     DeadLetterDetail, DeadLetterFilter, DeadLetterLedger, DeadLetterList, DeadLetterOutcome,
     DeadLetterReport, DeadLetterResult, DeadLettersDone, DeadLettersFound,
 };
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Lists dead letters from sequence `from` on, from this node's state machine.
     pub(crate) async fn dead_letters(
         &self,

@@ -2,11 +2,10 @@
 
 use super::context::AdminContext;
 use super::qos::find_channel;
-use crate::transport::Net;
 use crate::types::{Name, Rejection};
 use crate::wire::admin::DedupReport;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Reports how much of its `dedup_window` a channel remembers.
     pub(crate) fn dedup(&self, name: &Name) -> Result<DedupReport, Rejection> {
         self.read_state(|machines| {

@@ -8,7 +8,6 @@ use super::drafts::{Draft, finished};
 use super::{bridges, channels, imports, qos, quotas, users, webhooks};
 use crate::core::access::Principal;
 use crate::core::machine::Command;
-use crate::transport::Net;
 use crate::types::Rejection;
 use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as Response};
 
@@ -20,7 +19,7 @@ macro_rules! dispatch {
         { kind: $kind:expr, on: $on:expr, $(since: $since:expr,)? needs: $needs:expr,
           record: $record:expr, outcome: $outcome:expr, draft: $draft:expr, handler: $handler:expr }
     )*) => {
-        impl<N: Net> Call<'_, N> {
+        impl Call<'_> {
             pub fn execute(&self, request: Request) -> BoxFuture<'_, Response> {
                 let ($admin, $call, $caller) = (self.admin, self, self.principal);
                 match request {
@@ -31,7 +30,7 @@ macro_rules! dispatch {
             }
         }
 
-        impl<N: Net> AdminContext<N> {
+        impl AdminContext {
             /// The draft of a request, if that can lose something, or creates what another request may name.
             #[allow(unused_variables, reason = "most rows have no draft")]
             pub(super) fn draft(&self, $caller: &Principal, request: Request) -> Result<Option<Draft>, Rejection> {

@@ -3,7 +3,6 @@
 
 use super::context::AdminContext;
 use crate::core::machine::{Command, Machine, Reply};
-use crate::transport::Net;
 use crate::types::Rejection;
 
 /// A checked request whose names have yet to be looked up, in the state or in a copy of it.
@@ -14,7 +13,7 @@ pub(super) fn finished(command: Command) -> Draft {
     Box::new(|_| Ok(command))
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Proposes the command of a draft.
     pub(super) async fn commit(&self, draft: Draft) -> Result<Reply, Rejection> {
         let command = self.replica().read(draft)?;

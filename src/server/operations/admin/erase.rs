@@ -14,7 +14,6 @@ use super::scan::{Candidates, Criteria, off_runtime};
 use crate::core::access::{Need, Principal};
 use crate::core::filter::Subject;
 use crate::core::machine::{Channel, Command, Machine, Reply, is_of_bridge};
-use crate::transport::Net;
 use crate::types::{ChannelId, Code, Direction, Name, Rejection, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{Erased, Erasure, ErasureCursor, UnreadableEvent};
 
@@ -27,7 +26,7 @@ const SEARCHES: u8 = 4;
 const SEAL_WAIT_MAX: Duration = Duration::from_secs(2);
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     pub(crate) async fn erase_events(
         &self,
         caller: &Principal,

@@ -6,14 +6,13 @@ use super::rejections::{find_proxy, unreadable_event};
 use super::scan::{Candidates, Criteria};
 use crate::core::filter::{Origin, Selector};
 use crate::core::machine::{Channel, Machine, Proxy};
-use crate::transport::Net;
 use crate::types::{Code, Name, Rejection, Seq, Start, advice, limits};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
 
 /// How often one request loads records, which other readers may displace before it has read them.
 pub(super) const LOADS_MAX: usize = 4;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Returns one page of the retained events that `query` selects.
     pub(crate) async fn events(
         &self,

@@ -6,7 +6,6 @@ use super::qos::{ResolvedTarget, cut, find_channel};
 use super::rejections::find_proxy;
 use crate::core::filter;
 use crate::core::machine::{Bridge, Channel, Command, Machine, Proxy};
-use crate::transport::Net;
 use crate::types::{Direction, Leg, Name, Rejection, Side, Subscription};
 use crate::wire::admin::{
     AdminFilter, BridgeFilters, ChannelFilters, FilterChanged, LegFilter, ProxyFilter, Target,
@@ -15,7 +14,7 @@ use crate::wire::admin::{
 /// The most runs of pending events that [`unevaluated`] walks under the state machine's lock.
 const RUNS_MAX: usize = 256;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Replaces or removes the filter of a proxy or an admin.
     pub(crate) async fn set_filter(
         &self,

@@ -8,7 +8,6 @@ use super::rejections::find_proxy;
 use super::scan::Criteria;
 use crate::core::access::{Kind, Need, Principal};
 use crate::core::machine::{Command, Effects, Machine, Trial};
-use crate::transport::Net;
 use crate::types::{ExpectedLoss, Forecast, LossKind, Name, Rejection, Start};
 use crate::wire::admin::AdminServiceRequest as Request;
 
@@ -21,7 +20,7 @@ pub(super) enum Step {
     Purge(Name, Name, bool),
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Says what the requests would lose or stop.
     pub(super) async fn forecast(&self, caller: &Principal, requests: Vec<Request>) -> Forecast {
         let mut forecast = self.effects_of_requests(caller, requests).await.forecast;

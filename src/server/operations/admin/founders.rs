@@ -4,11 +4,10 @@ use std::sync::atomic::Ordering;
 
 use super::context::AdminContext;
 use super::state::Deployment;
-use crate::transport::Net;
 use crate::types::{Code, Rejection};
 use crate::wire::admin::AdminServiceRequest as Request;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Refuses clients until the cluster has once had as many voters as it has founders. Before that it
     /// would acknowledge on too few disks. `@system` is created only then, so it is the replicated record
     /// of that moment.

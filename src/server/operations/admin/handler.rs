@@ -15,7 +15,6 @@ use crate::core::access::{self, Client, Need, Principal, Visibility};
 use crate::core::consensus::ClientRoute;
 use crate::core::session;
 use crate::support::planted::{Bug, planted};
-use crate::transport::Net;
 use crate::types::{Code, Rejection};
 use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as Response};
 
@@ -29,21 +28,16 @@ pub enum Caller {
 }
 
 /// The admin request handler of one connection.
-pub struct AdminHandler<N> {
-    admin: AdminContext<N>,
+#[derive(Clone)]
+pub struct AdminHandler {
+    admin: AdminContext,
     caller: Caller,
     client: Client,
     /// The newest protocol version that the caller has offered.
     version: u16,
 }
 
-impl<N> Clone for AdminHandler<N> {
-    fn clone(&self) -> Self {
-        AdminHandler { admin: self.admin.clone(), client: self.client.clone(), ..*self }
-    }
-}
-
-impl<N: Net> RequestHandler for AdminHandler<N> {
+impl RequestHandler for AdminHandler {
     fn handle(
         &self,
         context: Context,
@@ -82,14 +76,14 @@ impl<N: Net> RequestHandler for AdminHandler<N> {
     }
 }
 
-impl<N: Net> AdminHandler<N> {
+impl AdminHandler {
     /// Creates the handler for an authenticated client that speaks protocol `version` at most.
     pub(crate) fn for_client(
-        admin: AdminContext<N>,
+        admin: AdminContext,
         caller: Caller,
         client: Client,
         version: u16,
-    ) -> AdminHandler<N> {
+    ) -> AdminHandler {
         AdminHandler { admin, caller, client, version }
     }
 

@@ -8,7 +8,6 @@ use super::context::{AdminContext, after_change};
 use crate::core::consensus::{Member, ProposeError};
 use crate::core::machine::{Command, unknown_host};
 use crate::operations::hosts::{self, View, Watch};
-use crate::transport::Net;
 use crate::types::{Code, HostLoad, Name, NodeId, Rejection, advice};
 use crate::wire::admin::{
     AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, HostEntry, HostList,
@@ -19,7 +18,7 @@ use aqueduct_client::unstable::mismatched_response;
 /// How long a node waits for the leader's answer about hosts, before it makes do with the last one.
 const LEADER_WAIT: Duration = Duration::from_millis(800);
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Records an agent's report, and answers when the facts agree with it.
     pub(crate) async fn report_host(&self, report: HostReport) -> Result<HostReported, Rejection> {
         let report = hosts::checked(report)?;

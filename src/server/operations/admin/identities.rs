@@ -10,14 +10,13 @@ use super::events::LOADS_MAX;
 use super::qos::find_channel;
 use super::scan::{Candidates, Criteria, Selected, off_runtime};
 use crate::core::access::{Need, Principal};
-use crate::transport::Net;
 use crate::types::{CloudDefaults, Code, EventIdentity, Name, Rejection, Seq, limits};
 use crate::wire::admin::{IdentityPage, RetainedEvent};
 
 /// Longer texts are cut, so that a list stays small.
 const TEXT_BYTES_MAX: usize = 256;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Identifies those of these events that `principal` may read.
     pub(crate) async fn identities(
         &self,

@@ -11,14 +11,13 @@ use crate::core::filter::{self, Filter};
 use crate::core::machine::{
     Bridge, Command, Lane, Machine, Proxy, Redefinition, ReporterId, Target, is_of_bridge,
 };
-use crate::transport::Net;
 use crate::types::{
     ClusterId, Code, LaneId, MemberCluster, Name, ProxyId, ProxyUpdate, QosKey, Rejection, Right,
     Subscription, advice, limits,
 };
 use crate::wire::admin::{LegQuery, PeerLeg, PeerLegs};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Tells a bridge about its legs.
     pub(crate) async fn peer_legs(
         &self,

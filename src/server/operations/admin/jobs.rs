@@ -8,7 +8,6 @@ use super::rejections::no_longer_leader;
 use crate::core::access::{Need, Principal};
 use crate::core::dispatch::Dispatcher;
 use crate::core::machine::{Channel, Command, Machine, Proxy, RecordedOutcome, StackTrace};
-use crate::transport::Net;
 use crate::types::{
     Code, JobPage, JobQuery, JobReport, JobState, Name, Outcome, ProxyId, Rejection, Seq,
     SeqRanges, Tenure, Timestamp, advice, limits,
@@ -22,7 +21,7 @@ const FINISHED_READS_MAX: usize = 4;
 /// The most jobs that one request gives a stack trace.
 const TRACED_JOBS_MAX: usize = 10_000;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Lists one page of a proxy's jobs.
     pub(crate) async fn jobs(
         &self,

@@ -6,7 +6,6 @@ use super::context::AdminContext;
 use super::events::LOADS_MAX;
 use super::qos::find_channel;
 use super::scan::as_listed;
-use crate::transport::Net;
 use crate::types::{Code, Name, Rejection, Seq, Start};
 use crate::wire::admin::{KeyIndexBuild, KeyPage, KeyQuery};
 
@@ -17,7 +16,7 @@ const PAGE_TIME_TARGET: Duration = Duration::from_secs(1);
 /// The most builds that a node reports.
 const BUILDS_MAX: usize = 20;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Returns one page of a key's events.
     pub(crate) async fn key_events(
         &self,

@@ -4,12 +4,11 @@ use super::context::{AdminContext, after_change};
 use super::drafts::Draft;
 use super::qos::find_channel;
 use crate::core::machine::Command;
-use crate::transport::Net;
 use crate::types::limits::LABEL_BYTES_MAX;
 use crate::types::{Code, Name, Rejection};
 use crate::wire::admin::{ChannelLabels, LabelChanges};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Returns the labels of a channel.
     pub(crate) fn labels(&self, name: &Name) -> Result<ChannelLabels, Rejection> {
         let labels =

@@ -5,7 +5,6 @@ use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use crate::core::consensus::PageError;
 use crate::core::machine::{Channel, Command, PageRecords, Reply};
-use crate::transport::Net;
 use crate::types::{Code, Name, PayloadKey, Rejection, Seq, advice, limits};
 use crate::wire::admin::EventsLost;
 
@@ -13,7 +12,7 @@ use crate::wire::admin::EventsLost;
 const STEP_EVENTS_MAX: usize = limits::PAGE_EVENTS as usize;
 const STEP_BYTES_TARGET: u64 = 4 << 20;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Looks at the first retained events of a range.
     pub(crate) async fn give_up_lost(
         &self,

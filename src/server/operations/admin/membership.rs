@@ -3,11 +3,10 @@
 use super::context::AdminContext;
 use super::report;
 use crate::core::consensus::MembershipError;
-use crate::transport::Net;
 use crate::types::{Code, NodeId, Rejection, advice};
 use crate::wire::admin::{ClusterInfo, Joined, Member, Members, Transferred};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// The members as this node knows them.
     pub fn members(&self) -> Members {
         let leader = self.leadership().leader;

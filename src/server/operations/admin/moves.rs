@@ -10,7 +10,6 @@ use super::qos::find_channel;
 use super::rejections::find_proxy;
 use crate::core::access::{Need, Principal};
 use crate::core::machine::{Command, Machine};
-use crate::transport::Net;
 use crate::types::{
     ChannelId, Code, MoveSpec, MoveTask, Name, Provenance, Provenances, ProxyId, QueueName,
     Rejection, Right, Seq, limits,
@@ -19,7 +18,7 @@ use crate::types::{
 /// The pause between the steps of a task.
 const STEP_PAUSE: Duration = Duration::from_millis(100);
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     pub(crate) fn provenances(&self, name: &Name, seqs: &[Seq]) -> Result<Provenances, Rejection> {
         if seqs.len() as u64 > limits::DEAD_LETTERS_PER_COMMAND_MAX {
             return Err(Rejection::new(Code::BadRequest, "the request names too many events")

@@ -10,7 +10,7 @@ use tarpc::context::Context;
 use tokio::time::{sleep, timeout};
 
 use crate::client::admin::dial_admin;
-use crate::transport::{Net, TcpNet};
+use crate::transport::{Net, Network, TcpNet};
 use crate::types::{ClusterId, NodeId};
 use crate::wire::admin::{AdminServiceClient, MemberEntry};
 use crate::wire::{Hello, Service};
@@ -45,15 +45,15 @@ impl Occupant {
 }
 
 /// Calls the peer ports of one cluster.
-pub struct OccupantProbe<N> {
-    pub net: N,
+pub struct OccupantProbe {
+    pub net: Network,
     pub token: String,
     pub cluster: ClusterId,
     /// The time limit of a TCP connection.
     pub connect_max: Duration,
 }
 
-impl<N: Net> OccupantProbe<N> {
+impl OccupantProbe {
     /// Looks for `node` at `addr`; with `None`, for any node of the cluster.
     pub async fn call(&self, node: Option<NodeId>, addr: &str) -> Occupant {
         await_name(addr).await;

@@ -20,7 +20,6 @@ use crate::core::access::{Need, Principal};
 use crate::core::delivery::MachinePair;
 use crate::core::machine::Channel;
 use crate::support::env::Runtime;
-use crate::transport::Net;
 use crate::types::{ChannelId, Name, Outcome, limits};
 use crate::wire::admin::{
     AdminServiceClient, ChannelCounts, ChannelOrder, ChannelSummary, ChannelTotals, ComparedValues,
@@ -28,7 +27,7 @@ use crate::wire::admin::{
     OverviewQuery, StretchedTiming,
 };
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Reports the totals and one page of the channels that `principal` may see.
     pub(crate) async fn overview(&self, principal: &Principal, query: &OverviewQuery) -> Overview {
         if query.times_only {

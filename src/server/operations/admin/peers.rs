@@ -10,7 +10,6 @@ use super::context::AdminContext;
 use crate::client::admin::{DialError, dial_admin};
 use crate::core::access::{Client, Principal, unknown_user};
 use crate::core::consensus::{Member, MemberInfo};
-use crate::transport::Net;
 use crate::types::{Code, Rejection};
 use crate::wire::admin::{AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
 use crate::wire::{ClientOrigin, Hello, Service};
@@ -18,7 +17,7 @@ use crate::wire::{ClientOrigin, Hello, Service};
 /// The time limit for connecting to another member.
 const DIAL_WAIT: Duration = Duration::from_millis(800);
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Connects to a member's peer port and runs `ask` there. A lost answer is reported as
     /// `TenureLost`, which tells the client that the outcome is unknown.
     pub async fn ask<T, Asked>(

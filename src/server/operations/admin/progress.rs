@@ -11,7 +11,6 @@ use super::identities::short_text;
 use super::scan::off_runtime;
 use crate::core::access::{Need, Principal};
 use crate::core::machine::{Machine, SubjectKey};
-use crate::transport::Net;
 use crate::types::{EventIdentity, JobReport, JobState, Name, ProxyId, Rejection, Seq, Timestamp};
 use crate::wire::admin::RetainedEvent;
 
@@ -29,7 +28,7 @@ struct Progress {
     value: Value,
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Gives the running jobs their progress, if `principal` may read it. They are listed without it, too.
     pub(super) async fn add_progress(
         &self,

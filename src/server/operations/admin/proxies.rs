@@ -6,11 +6,10 @@ use super::rejections::{find_proxy, no_longer_leader};
 use super::report::PAGE_ITEMS;
 use crate::core::access::{Need, Principal};
 use crate::core::machine::{Machine, Proxy};
-use crate::transport::Net;
 use crate::types::{Name, ProxyId, Rejection};
 use crate::wire::admin::{BacklogList, ProxiesFound, ProxySearch};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Counts the pending events of a channel's proxies by state, or those of `only`.
     pub(crate) async fn backlogs(
         &self,

@@ -12,7 +12,6 @@ use super::rejections::unexpected_reply;
 use super::report;
 use crate::core::filter;
 use crate::core::machine::{self, Channel, Command, Machine, Proxy, Reply};
-use crate::transport::Net;
 use crate::types::{
     Code, EventType, Level, Name, QosKey, QosSetting, Rejection, Side, Subscription, TypePattern,
     Webhook, advice,
@@ -23,7 +22,7 @@ use crate::wire::admin::{
     QosValidation, Subscribed, Suspension, Target,
 };
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Reports a target's own and inherited properties, from this node's state machine.
     pub async fn qos(&self, target: &Target) -> Result<QosReport, Rejection> {
         self.replica().read(|machine| qos_report(machine, target))

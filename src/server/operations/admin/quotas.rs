@@ -7,11 +7,10 @@ use super::drafts::{Draft, finished};
 use crate::core::access::{Need, Principal};
 use crate::core::delivery::{MachinePair, held_bytes};
 use crate::core::machine::{Command, Machine, QuotaAccount, unknown_quota};
-use crate::transport::Net;
 use crate::types::{Name, QuotaResource, QuotaSpec, Rejection, Right, Timestamp};
 use crate::wire::admin::{QuotaList, QuotaReport};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Creates or replaces a quota.
     pub(crate) async fn set_quota(
         &self,

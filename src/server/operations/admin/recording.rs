@@ -15,7 +15,6 @@ use super::state::object_locks::ObjectGuard;
 use super::subjects::subject_key;
 use crate::core::access::{Change, Client, Record, Values};
 use crate::core::machine::Effects;
-use crate::transport::Net;
 use crate::types::{Code, Rejection, Seq, Start};
 use crate::wire::admin::{AdminServiceRequest as Request, AdminServiceResponse as Response};
 
@@ -31,17 +30,17 @@ const COUNT_INTERVAL: Duration = Duration::from_millis(10);
 type Answer = oneshot::Sender<Response>;
 
 /// A request that is about to be executed.
-pub(super) struct Recording<N> {
-    admin: AdminContext<N>,
+pub(super) struct Recording {
+    admin: AdminContext,
     client: Client,
     request: Request,
     /// The change of each object, with the indexes of the requests for it. Sorted by object.
     changes: Vec<(Change, Vec<usize>)>,
 }
 
-impl<N: Net> Recording<N> {
+impl Recording {
     /// `None` if the request gets no record.
-    pub fn of(admin: &AdminContext<N>, client: &Client, request: &Request) -> Option<Recording<N>> {
+    pub fn of(admin: &AdminContext, client: &Client, request: &Request) -> Option<Recording> {
         let mut changes = BTreeMap::new();
         for (step, part) in parts(request).iter().enumerate() {
             let Some(change) = Change::of_request(part) else { continue };

@@ -2,11 +2,10 @@
 
 use super::context::AdminContext;
 use super::qos::find_channel;
-use crate::transport::Net;
 use crate::types::{Name, Rejection};
 use crate::wire::admin::RecordsReport;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Counts a channel's records in memory, and those that are only on disk.
     pub(crate) fn records(&self, name: &Name) -> Result<RecordsReport, Rejection> {
         self.read_state(|machines| {

@@ -6,12 +6,11 @@ use super::forecast::{Step, hide_other_channels};
 use crate::core::access::Principal;
 use crate::core::cron;
 use crate::core::machine::{Batch, Command, Redefinition};
-use crate::transport::Net;
 use crate::types::limits::{ATOMIC_CHANGE_BYTES_MAX, ATOMIC_CHANGES_MAX};
 use crate::types::{Code, ExpectedLoss, Forecast, ForecastWarning, LossKind, Rejection};
 use crate::wire::admin::{AcceptedLosses, AdminServiceRequest as Request, Redefined};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Makes all the changes, or none.
     pub(super) async fn redefine(
         &self,

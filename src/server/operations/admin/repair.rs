@@ -7,11 +7,10 @@ use super::rejections::{find_proxy, unexpected_reply};
 use super::report;
 use super::scan::{Candidates, Criteria, Selected};
 use crate::core::machine::{Channel, Command, Machine, Proxy, Reply};
-use crate::transport::Net;
 use crate::types::{Code, Name, Rejection, SeqRange, SeqRanges, Start, limits};
 use crate::wire::admin::{ProxyMoved, PurgeCursor, Purged};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Purges one page of a proxy's pending events: the first, or the one at `cursor`.
     pub(crate) async fn purge(
         &self,

@@ -9,7 +9,6 @@ use crate::core::consensus::PageError;
 use crate::core::delivery::Cluster;
 use crate::core::filter::{Cause, Exclusion, Filter, Origin, Selector, Subject};
 use crate::core::machine::{Channel, Machine, Proxy, Slot};
-use crate::transport::Net;
 use crate::types::{
     ChannelId, Code, EventType, FilterError, FilterErrors, Name, OnFilterError, Payload, Rejection,
     Seq, SeqRange, Start, Subscription, limits,
@@ -227,7 +226,7 @@ impl Selected {
     }
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Loads the sealed page that a start lies in, if there is one.
     pub(super) async fn load_start(&self, name: &Name, start: Start) -> Result<(), Rejection> {
         let page = self.replica().read(|machine| {

@@ -8,14 +8,13 @@ use super::report;
 use crate::core::consensus::MemberInfo;
 use crate::core::storage::events::Damage;
 use crate::support::version;
-use crate::transport::Net;
 use crate::types::{Code, NodeId, Rejection, SeqRange};
 use crate::wire::admin::{AdminServiceClient, ClusterStatus, NodeReport, Role, SnapshotReport};
 
 /// The time limit for another member's status report.
 pub(super) const MEMBER_WAIT: Duration = Duration::from_millis(800);
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// This node's status report.
     pub fn node_report(&self) -> NodeReport {
         let status = self.replica().status();

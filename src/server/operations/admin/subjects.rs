@@ -8,7 +8,6 @@ use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use super::scan::Candidates;
 use crate::core::machine::{Cancellation, Channel, Command, Machine, Proxy, Reply, SubjectKey};
-use crate::transport::Net;
 use crate::types::{ChannelId, Code, Name, Payload, Rejection, Seq, advice, limits};
 use crate::wire::admin::{Answer, EventPage, EventQuery, RetainedEvent, SubjectCancelled};
 
@@ -20,7 +19,7 @@ const SKIP_WAIT: Duration = Duration::from_secs(1);
 /// The most pending events that its answer names.
 const PENDING_MAX: usize = 1000;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Returns a page with the subject's last event if that is above `after`, or else an empty page.
     pub(crate) async fn last_of_subject(
         &self,

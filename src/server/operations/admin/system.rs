@@ -9,11 +9,10 @@ use crate::core::machine::{Command, Publish};
 use crate::core::system::limits::{BATCH_MAX, DATA_BYTES_MAX};
 use crate::core::system::{EventParts, Kind};
 use crate::support::log::warn;
-use crate::transport::Net;
 use crate::types::{ChannelId, Code, EventBytes, LaneId, Name, Rejection, Tenure};
 use crate::wire::admin::{SystemEvent, SystemReport};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Whether this node's state has the channel.
     pub(crate) fn has_system_channel(&self) -> bool {
         self.replica().read(|machine| machine.system_channel().is_some())

@@ -8,11 +8,10 @@ use super::scan::off_runtime;
 use crate::core::cron::Times;
 use crate::core::machine::{Command, Schedule};
 use crate::support::log::info;
-use crate::transport::Net;
 use crate::types::{Rejection, Timestamp};
 use crate::wire::admin::TimeChange;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Sets the cluster's time to the median of the members' clocks, or only says what that would change.
     pub(crate) async fn set_time(&self, dry_run: bool) -> Result<TimeChange, Rejection> {
         let _alone = self.time_change().write().await;

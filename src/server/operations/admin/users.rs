@@ -3,11 +3,10 @@
 use super::context::AdminContext;
 use super::drafts::{Draft, finished};
 use crate::core::machine::{Command, LaterRightsChange, RightsChange, unknown_user};
-use crate::transport::Net;
 use crate::types::{Name, Rejection, Rights, TokenDigest, User};
 use crate::wire::admin::{UserChange, UserList, UserReport};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Lists the users, sorted by name.
     pub(crate) fn users(&self) -> UserList {
         let users: Vec<_> = self.replica().read(|machine| machine.users().cloned().collect());

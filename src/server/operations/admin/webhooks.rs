@@ -9,7 +9,6 @@ use super::rejections::find_proxy;
 use crate::adapters::webhook::{self, State};
 use crate::core::access::Principal;
 use crate::core::machine::{Calendar, Command, Machine, Proxy, WebhookUpdate, no_webhook};
-use crate::transport::Net;
 use crate::types::{Name, ProxyId, Rejection, Seq, Timestamp, Webhook, WebhookUrl, advice};
 use crate::wire::admin::{
     ProxySpec, WebhookAnswer, WebhookChange, WebhookCreated, WebhookList, WebhookReport,
@@ -19,7 +18,7 @@ use crate::wire::admin::{
 /// How the label of a webhook's own consumer begins.
 const OWN_CONSUMER: &str = "webhook at ";
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Creates a durable proxy with a webhook that `caller` owns, or returns the existing one if it
     /// matches the request.
     pub(crate) async fn create_webhook(

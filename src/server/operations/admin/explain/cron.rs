@@ -4,14 +4,13 @@ use super::count;
 use crate::core::access::Principal;
 use crate::core::delivery::Cluster;
 use crate::operations::admin::context::AdminContext;
-use crate::transport::Net;
 use crate::types::{Name, Rejection, Seq, advice};
 use crate::wire::admin::ScheduleReport;
 
 /// How many schedules a summary describes.
 const DESCRIBED_MAX: usize = 3;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Sentences, each after a space, about the schedule of event `seq`, or about those of the channel.
     pub(super) async fn explain_schedules(
         &self,

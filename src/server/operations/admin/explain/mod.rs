@@ -30,14 +30,13 @@ use crate::core::delivery::{Cluster, MachinePair};
 use crate::core::dispatch::{EventState as Pending, Explanation, Wait};
 use crate::core::filter::Exclusion;
 use crate::core::machine::{Channel, Machine, Proxy};
-use crate::transport::Net;
 use crate::types::{Code, EventBytes, Name, ProxyId, Rejection, Seq, Start, Timestamp, advice};
 use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
 
 /// The most events that one request reads to see whether they are damaged.
 const EVENTS_READ_MAX: usize = 8;
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Explains the event `seq`, or else the proxies themselves, for all proxies or only for one.
     pub(crate) async fn explain(
         &self,

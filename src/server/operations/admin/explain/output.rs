@@ -2,14 +2,13 @@
 
 use crate::core::access::{Need, Principal};
 use crate::operations::admin::context::AdminContext;
-use crate::transport::Net;
 use crate::types::{Name, Seq, advice};
 use crate::wire::admin::ExplainReport;
 
 /// The cause of such a wait.
 pub(super) const OUTPUT_FULL: &str = "output_full";
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Adds the channel to each proxy that it holds up, by name if `principal` may see it.
     pub(super) async fn name_full_outputs(
         &self,

@@ -6,11 +6,10 @@ use crate::core::access::Principal;
 use crate::core::delivery::MachinePair;
 use crate::core::machine::RecordedOutcome;
 use crate::operations::admin::context::AdminContext;
-use crate::transport::Net;
 use crate::types::{Name, Outcome, Rejection, Seq};
 use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Where the event `seq` became a dead letter that was replayed, says what became of the replay.
     pub(super) async fn follow_replays(
         &self,

@@ -8,7 +8,6 @@ use super::choice::{Candidate, Fate, candidate, choose};
 use super::index::{Matches, Part, dead_letters_of, id_of, is_letter_of};
 use crate::core::machine::{Machine, SubjectKey};
 use crate::operations::admin::context::AdminContext;
-use crate::transport::Net;
 use crate::types::{Code, Event, Name, Rejection, Seq};
 use crate::wire::admin::{JobRef, RetainedEvent};
 
@@ -55,7 +54,7 @@ fn unreadable(channel: &Name, seq: Seq) -> Rejection {
         .hint("bring back any member that is down, or see docs/operate/damage.md")
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Finds a job as it is at one moment during the call.
     pub(in crate::operations::admin) async fn find_job(
         &self,

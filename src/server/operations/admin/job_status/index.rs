@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use crate::core::machine::{Channel, DeadLetter, Machine, Proxy};
 use crate::operations::admin::context::AdminContext;
 use crate::operations::admin::scan::{Candidates, Criteria, off_runtime};
-use crate::transport::Net;
 use crate::types::{Name, ProxyId, Rejection, Seq, SeqRange, limits};
 use crate::wire::admin::RetainedEvent;
 
@@ -190,7 +189,7 @@ pub(in crate::operations::admin) fn id_of(retained: &RetainedEvent) -> String {
     own.filter(|id| !id.is_empty()).unwrap_or_else(|| seq.to_string())
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Finds the events with this id. If the request is dropped, the index keeps what it has read.
     pub(super) async fn with_id(
         &self,

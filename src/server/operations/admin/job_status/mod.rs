@@ -18,14 +18,13 @@ use super::context::AdminContext;
 use super::rejections::no_longer_leader;
 use super::subjects::pause_after;
 use crate::core::access::{Need, Principal};
-use crate::transport::Net;
 use crate::types::{JobState, Name, Rejection, Seq, Start, Timestamp, limits};
 use crate::wire::admin::{JobPhase, JobRef, JobStatus};
 
 /// The shortest pause between two searches for an awaited job that is unknown. It grows with the time waited.
 const UNKNOWN_PAUSE: Duration = Duration::from_millis(100);
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     /// Says what state a job is in, after waiting for up to `wait_ms` until it has ended.
     pub(crate) async fn job_status(
         &self,

@@ -6,7 +6,6 @@ use crate::core::access::{Need, Principal};
 use crate::core::delivery::MachinePair;
 use crate::core::machine::Channel;
 use crate::operations::admin::context::AdminContext;
-use crate::transport::Net;
 use crate::types::{Outcome, ProxyCondition, ProxyId};
 use crate::wire::admin::{ChannelSummary, OVERVIEW_PROXIES_MAX, Overview, TroubledProxy};
 
@@ -36,7 +35,7 @@ pub(super) fn candidates(
     ids
 }
 
-impl<N: Net> AdminContext<N> {
+impl AdminContext {
     pub(super) async fn add_troubled(&self, overview: &mut Overview, candidates: &[ProxyId]) {
         let activities = self.delivery().activities(candidates).await.unwrap_or_default();
         self.replica().read(|machine| {
