@@ -19,6 +19,7 @@ jobs:
         batch: [0, 1, 2, 3, 4]
         include:
           - parts: demos slow-tests
+          - parts: properties
           - parts: fuzz
           - parts: scenarios
           - parts: endurance upgrade

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::model::{Cluster, Definition, Definitions, Key, Kind, Scope, Settings};
 use super::source::{Fault, Source};
@@ -133,7 +132,7 @@ fn any_definitions() -> BoxedStrategy<Definitions> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) })]
+    #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
     fn a_plan_leads_to_the_export_and_a_second_one_is_empty(
