@@ -31,7 +31,7 @@ const LAYERS: &[&[&str]] = &[
 ];
 
 /// Sources that only declare or re-export modules, or are no part of a library.
-const NOT_MODULES: &[&str] = &["lib", "build", "compat", "unstable", "mod"];
+const NOT_MODULES: &[&str] = &["lib", "build", "unstable", "mod"];
 
 /// Folders that only group modules, bottom first.
 const FOLDERS: &[&str] = &["support", "core", "adapters", "operations"];
@@ -126,21 +126,46 @@ fn imports_point_downwards() {
     assert!(faults.is_empty(), "imports that do not point downwards:\n{}", faults.join("\n"));
 }
 
-/// The released names and shapes are for other programs only.
-#[test]
-fn the_product_imports_no_old_path() {
+/// The files of the product, outside `allowed`, in whose code `is_found` holds for some word.
+fn files_with(allowed: &[&str], is_found: impl Fn(&str) -> bool) -> Vec<String> {
     let files = ["src", "client/src", "types/src"].map(|root| sources(&repository().join(root)));
+    let mut found = Vec::new();
     for file in files.concat() {
         let path = file.strip_prefix(repository()).unwrap().display().to_string();
-        if path.contains("compat") {
-            continue;
+        let text = std::fs::read_to_string(&file).unwrap();
+        let code = text.lines().filter(|line| !line.trim().starts_with("//"));
+        let mut words =
+            code.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && !"_:".contains(c)));
+        if !allowed.iter().any(|start| path.starts_with(start)) && words.any(&is_found) {
+            found.push(path);
         }
-        let imports = |line: &&str| {
-            let old = ["compat::", "released::", "crate::unstable"];
-            old.iter().any(|name| line.contains(name)) && !line.starts_with("pub use")
-        };
-        assert_eq!(std::fs::read_to_string(&file).unwrap().lines().find(imports), None, "{path}");
     }
+    found
+}
+
+const NO_FILES: [&str; 0] = [];
+
+#[test]
+fn no_module_keeps_names_for_old_programs() {
+    assert_eq!(files_with(&[], |word| word == "compat" || word.starts_with("compat_")), NO_FILES);
+}
+
+#[test]
+fn all_version_gates_are_in_one_file() {
+    let is_gate =
+        |word: &str| word.trim_end_matches(':').ends_with("SINCE") || word == "Feature::new";
+    assert_eq!(files_with(&["client/src/wire/features.rs"], is_gate), NO_FILES);
+}
+
+#[test]
+fn only_the_machine_and_the_file_that_raises_the_level_name_it() {
+    let allowed = ["src/pure/machine/", "src/server/core/consensus/level.rs"];
+    assert_eq!(files_with(&allowed, |word| word.contains("ProtocolLevel")), NO_FILES);
+}
+
+#[test]
+fn no_crate_imports_its_own_unstable_module() {
+    assert_eq!(files_with(&[], |word| word.starts_with("crate::unstable")), NO_FILES);
 }
 
 #[test]
