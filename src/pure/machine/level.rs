@@ -5,27 +5,24 @@
 
 use super::{Command, Machine};
 
-/// The newest protocol version whose rules the machine follows. It never falls.
+/// The newest protocol version whose rules the machine follows. It never falls. `old_rules.rs` lists the
+/// rules that end at each level.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProtocolLevel {
-    /// Every release can follow the log.
+    /// The level of an empty log.
     #[default]
     V12,
-    /// Snapshots have the state of version 13. No command changes its effect.
+    /// The level of protocol 13.
     V13,
-    /// Chunks drop the slots that nobody waits for, and each proxy's revision rises by itself.
+    /// The level of protocol 14.
     V14,
-    /// Replayed history takes no room from suppliers, and dead letters keep their provenance. The state
-    /// hash includes this level, and none of the lower ones.
+    /// The level of protocol 15.
     V15,
-    /// Subjects, transactions and schedules follow the rules of version 16, and the last lanes are
-    /// reserved for users that have few. The state hash includes it.
+    /// The level of protocol 16.
     V16,
-    /// Replayed history, repeated payloads of dead letters and empty dead-letter channels take no room in a
-    /// quota. The state hash includes it.
+    /// The level of protocol 17.
     V17,
-    /// Pages keep copies of delayed events, a history can have holes, a new type trims no protected history,
-    /// all expired ids are swept, and a removal deletes the text of a failure. The state hash includes it.
+    /// The level of protocol 18.
     V18,
 }
 
