@@ -7,7 +7,7 @@
 //! | `wish as spec` | an argument that has another name on the wire | |
 //! | `= Variant` | the name in camel case, as tarpc spells it | |
 //! | `kind`, `on` | whether a client may repeat it, and the node that executes it | `service.rs` |
-//! | `since` | only in a row that not every peer knows: the protocol version that it needs, if any, and the feature that an error names | `wire/features.rs` |
+//! | `since` | only in a row that not every peer knows: `Some((GATE, "what an error calls it"))`, or an expression of its arguments | `wire/features.rs` |
 //! | `needs` | the right or role of the caller | the server's `core/access/need.rs` |
 //! | `record` | what `@system` and the access log say about it | the server's `core/access/change.rs` |
 //! | `outcome` | what its `answer` adds to that record | the server's `core/access/record.rs` |

@@ -12,6 +12,7 @@ use crate::types::{
     LaneId, MoveSpec, MoveTask, Name, NodeId, Provenances, ProxyUpdate, QueueName, QuotaSpec,
     Rejection, Rights, Seq, SeqRanges, Side, Start, Subscription, TokenDigest, TypePattern,
 };
+use crate::wire::features::Feature;
 
 /// Whether the client may send a request again after its answer was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,8 +106,8 @@ macro_rules! service {
                 }
             }
 
-            /// The protocol version that this request needs, and the feature that needs it.
-            fn since(&self) -> Option<(u16, &'static str)> {
+            /// The gate that this request needs, if any, and what an error calls it.
+            fn since(&self) -> Option<(Feature, &'static str)> {
                 match self {
                     $(Self::$variant { $($arg $(: $alias)?),* } => None $(.or($since))?,)*
                 }
@@ -144,11 +145,11 @@ impl AdminServiceRequest {
     /// would close the connection without an answer.
     #[doc(hidden)]
     pub fn check_version(&self, node: &str, version: u16) -> Result<(), Rejection> {
-        let Some((since, feature)) = self.since().filter(|(since, _)| version < *since) else {
+        let Some((_, feature)) = self.since().filter(|(gate, _)| !gate.is_in(version)) else {
             return Ok(());
         };
         let message = format!(
-            "{feature} needs protocol version {since}, and the connection to {node} speaks {version}"
+            "{feature} needs a later protocol version, and the connection to {node} speaks {version}"
         );
         Err(Rejection::new(Code::VersionMismatch, message)
             .hint("upgrade all nodes, and remove protocol_version_max from their configuration"))
