@@ -233,14 +233,6 @@ impl Qos {
         self.all().map(|entry| entry.key().since_with(entry.setting().1)).max().unwrap_or(0)
     }
 
-    /// [`Qos::since`], with the name of a property that needs this version.
-    #[doc(hidden)]
-    pub fn newest_property(&self) -> Option<(u16, &'static str)> {
-        let settings = self.all().map(|entry| entry.setting());
-        let needs = settings.map(|(key, value)| (key.since_with(value), key.definition().name));
-        needs.filter(|(since, _)| *since > 0).max_by_key(|(since, _)| *since)
-    }
-
     /// Removes the properties that a build of protocol `version` does not know.
     #[doc(hidden)]
     pub fn retain_known(&mut self, version: u16) {

@@ -34,10 +34,11 @@ pub trait Control: Send + Sync + 'static {
 /// # Errors
 /// There is no such property for a proxy, or it cannot have that value.
 pub fn changes(properties: &QosProperties) -> Result<Vec<QosSetting>, Rejection> {
-    QosValidation::settings(Level::Proxy, properties).map_err(|faults| {
+    let entries = QosValidation::entries(Level::Proxy, properties).map_err(|faults| {
         let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
         Rejection::new(Code::InvalidQos, faults.join("; "))
-    })
+    })?;
+    Ok(entries.iter().flat_map(|entry| entry.settings()).collect())
 }
 
 /// The actor that reconfigures, suspends and resumes consumers.

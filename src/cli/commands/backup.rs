@@ -33,7 +33,7 @@ pub async fn backup(common: &Common, flags: &Backup) -> Result<Exit, Failure> {
     let begun = admin.backup_begin().await?;
     let id = begun.value.backup;
     let saved = save(&admin, id, &flags.file, stream).await;
-    // A node before protocol 18 does not know.
+    // The backup is complete even if this question fails.
     let has_removed = if saved.is_ok() { admin.backup_has_removed(id).await.ok() } else { None };
     // The backup would time out by itself, but block other backups until then.
     let _ = admin.backup_end(id).await;

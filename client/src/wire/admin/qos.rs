@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::ProxyReport;
 use crate::types::unstable::QosEntry;
 use crate::types::{
-    Definition, EventType, Level, Name, Property, PropertyValues, Qos, QosKey, QosSetting,
-    QosValues, Rejection, Seq, SettingError, Side, Start, Subscription,
+    Definition, EventType, Level, Name, Property, PropertyValues, Qos, QosKey, QosValues,
+    Rejection, Seq, SettingError, Side, Start, Subscription,
 };
 pub use crate::types::{PropertyValue, QosSource};
 
@@ -88,29 +88,6 @@ impl fmt::Display for Target {
 /// unsets a property. Both are text, so that a node can explain what is wrong with a property that
 /// it does not know.
 pub type QosSpec = BTreeMap<String, String>;
-
-pub(super) fn parse_entries<T>(
-    requested: &QosSpec,
-    parse: impl Fn(&str, &str) -> Result<T, SettingError>,
-) -> Result<Vec<T>, Vec<QosFault>> {
-    let (mut parsed, mut faults) = (Vec::new(), Vec::new());
-    for (name, value) in requested {
-        match parse(name, value) {
-            Ok(entry) => parsed.push(entry),
-            Err(error) => faults.push(QosFault::new(&error, name, value)),
-        }
-    }
-    if faults.is_empty() { Ok(parsed) } else { Err(faults) }
-}
-
-pub(super) fn parse_value(
-    key: QosKey,
-    level: Level,
-    value: &str,
-) -> Result<Option<i64>, SettingError> {
-    key.check(level, None)?;
-    key.parse_value(value)
-}
 
 /// Why a property cannot be set to the requested value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -316,28 +293,22 @@ impl QosValidation {
         QosValidation { ok: errors.is_empty(), level, errors, possible }
     }
 
-    /// Like [`QosValidation::settings`], and takes a name for `dead_letter_channel`.
+    /// Parses a [`QosSpec`] for the given level, in its order. The error lists every invalid entry.
     #[doc(hidden)]
     pub fn entries(level: Level, requested: &QosSpec) -> Result<Vec<QosEntry>, Vec<QosFault>> {
-        parse_entries(requested, |name, value| {
+        let parse = |name: &str, value: &str| {
             let key: QosKey = name.parse()?;
             key.check(level, None)?;
             QosEntry::parse(key, value)
-        })
-    }
-
-    /// Parses a [`QosSpec`] of numbers and keywords for the given level, in its order. The error lists
-    /// every invalid entry.
-    pub fn settings(level: Level, requested: &QosSpec) -> Result<Vec<QosSetting>, Vec<QosFault>> {
-        let entries = parse_entries(requested, |name, value| {
-            let key: QosKey = name.parse()?;
-            if key == QosKey::RATE_LIMIT {
-                key.check(level, None)?;
-                return QosEntry::parse(key, value);
+        };
+        let (mut entries, mut faults) = (Vec::new(), Vec::new());
+        for (name, value) in requested {
+            match parse(name, value) {
+                Ok(entry) => entries.push(entry),
+                Err(error) => faults.push(QosFault::new(&error, name, value)),
             }
-            Ok(QosEntry::from((key, parse_value(key, level, value)?)))
-        })?;
-        Ok(entries.iter().flat_map(QosEntry::settings).collect())
+        }
+        if faults.is_empty() { Ok(entries) } else { Err(faults) }
     }
 }
 

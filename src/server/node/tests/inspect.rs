@@ -52,9 +52,8 @@ impl Rig {
         let mut node = start(Settings { event_bytes_max, ..bootstrapping(&dir.path().join("1")) });
         let ready = node.ready().await;
         let (admin, channel) = (admin(&ready.admin), name("orders"));
-        let (mut set, settings) =
-            (Qos::default(), QosValidation::settings(Level::Channel, &spec(qos)));
-        set.apply(&settings.unwrap());
+        let entries = QosValidation::entries(Level::Channel, &spec(qos)).unwrap();
+        let set: Qos = entries.iter().flat_map(|entry| entry.settings()).collect();
         admin.create_channel_with(&channel, &set).await.unwrap();
         let client = Client::connect(Options::new([&ready.client])).await.unwrap();
         Rig { admin, client, channel, ready, node, _dir: dir }
