@@ -49,11 +49,12 @@ use self::commands::{
     definitions, dump, events, explain, filter, hosts, jobs, proxies, publish, qos, receive,
     recover, scheduler, serve, shell, status, subjects, users, webhook,
 };
-use self::support::exit::{Exit, Failure};
+use self::support::exit::{Exit, Failure, USAGE};
 use self::support::expression::QUOTING_HINT;
 use self::support::interrupt::unless_interrupted;
 use self::support::output::escape;
 use self::support::patterns;
+use self::support::values::BadSetting;
 
 /// Runs the program with these arguments, of which the first is its name.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -98,14 +99,16 @@ fn report_usage(error: &clap::Error, args: &[OsString]) -> Exit {
         return Exit::Ok;
     }
     let text = error.to_string();
+    let setting = std::error::Error::source(error).and_then(|why| why.downcast_ref::<BadSetting>());
+    let code = setting.map_or(USAGE, |why| why.code);
     if let Some(hint) =
         flag_hint(error, args).or_else(|| quoting_hint(error, args).map(String::from))
     {
         let cause = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
         let format = if wants_json(args) { Format::Jsonl } else { Format::Table };
-        Failure::usage(cause).hint(hint).print(format);
+        Failure::usage(cause).code(code).hint(hint).print(format);
     } else if wants_json(args) {
-        Failure::usage(text.trim_end()).print(Format::Jsonl);
+        Failure::usage(text.trim_end()).code(code).print(Format::Jsonl);
     } else {
         // The message quotes the user's arguments.
         text.lines().for_each(|line| eprintln!("{}", escape(line)));

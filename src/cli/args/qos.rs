@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 
 use super::{NewWebhook, ProxyPurge, ProxySeek};
 use crate::support::values::{
-    property_change, property_text, property_value, proxy_property, start, type_pattern,
+    BadSetting, property_change, property_text, property_value, proxy_property, start, type_pattern,
 };
 use crate::types::parse::millis;
 use crate::types::{Name, Side, Start, TypePattern};
@@ -349,9 +349,9 @@ pub enum Scheduler {
     },
 }
 
-fn inherited(property: &str) -> Result<QosEntry, String> {
+fn inherited(property: &str) -> Result<QosEntry, BadSetting> {
     if property.contains('=') {
-        return Err("give only the property's name; `qos set` takes a value".into());
+        return Err("give only the property's name; `qos set` takes a value".to_string().into());
     }
     property_change(&format!("{property}=inherit"))
 }

@@ -7,7 +7,10 @@ use serde_json::json;
 
 use super::output::{Format, escape};
 use crate::client::AdminError;
-use crate::types::{Code, Rejection, SettingError, advice};
+use crate::types::{Code, Rejection, advice};
+
+/// The code of a usage error that has none of its own.
+pub const USAGE: &str = "usage";
 
 /// A command's exit code. The numbers are a stable interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,16 +56,12 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A usage error. If the message contains the code of a QoS error, even quoted by clap, that
-    /// becomes the failure's code.
+    /// A usage error.
     pub fn usage(message: impl Into<String>) -> Failure {
-        let message = message.into();
-        let code =
-            SettingError::CODES.into_iter().find(|code| message.contains(&format!("{code}: ")));
         Failure {
             exit: Exit::Usage,
-            code: code.unwrap_or("usage").into(),
-            message,
+            code: USAGE.into(),
+            message: message.into(),
             pointer: None,
             hint: "add `--help` to the command to see its arguments".into(),
             retryable: false,
@@ -73,6 +72,11 @@ impl Failure {
     pub fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
         Failure::usage(format!("cannot read {}: {error}", path.display()))
             .hint("check the path and its permissions")
+    }
+
+    /// Replaces the code.
+    pub fn code(self, code: &str) -> Failure {
+        Failure { code: code.into(), ..self }
     }
 
     /// Replaces the hint.

@@ -13,7 +13,7 @@ pub const QUOTING_HINT: &str =
 impl From<ParseError> for Failure {
     fn from(error: ParseError) -> Failure {
         let failure = Failure::usage(error.to_string()).hint(error.hint());
-        Failure { code: "usage".into(), pointer: Some(error.pointer()), ..failure }
+        Failure { pointer: Some(error.pointer()), ..failure }
     }
 }
 

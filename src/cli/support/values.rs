@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aqueduct_client::unstable::QosEntry;
 
-use super::exit::Failure;
+use super::exit::{Failure, USAGE};
 use super::output;
 use crate::server::event_times::{UNIX_SECONDS, now_ms};
 use crate::server::qos_warnings;
@@ -24,13 +24,39 @@ const CLIENT_PORT: u16 = 7400;
 /// The hint for errors about properties.
 const PROPERTIES_HINT: &str = concat!(advice!(qos_properties), " lists names, levels and values");
 
+/// Why a property or its value is refused, with the code that the command fails with.
+#[derive(Debug, PartialEq, Eq)]
+pub struct BadSetting {
+    pub code: &'static str,
+    pub message: String,
+}
+
+impl std::fmt::Display for BadSetting {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for BadSetting {}
+
+impl From<SettingError> for BadSetting {
+    fn from(error: SettingError) -> BadSetting {
+        BadSetting { code: error.code(), message: error.to_string() }
+    }
+}
+
+impl From<String> for BadSetting {
+    fn from(message: String) -> BadSetting {
+        BadSetting { code: USAGE, message }
+    }
+}
+
 /// Parses `PROPERTY=VALUE`; the value `inherit` unsets the property.
-pub fn property_change(text: &str) -> Result<QosEntry, String> {
+pub fn property_change(text: &str) -> Result<QosEntry, BadSetting> {
     let (name, value) = item(text)?
         .split_once('=')
         .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE; {PROPERTIES_HINT}"))?;
-    let entry = name.trim().parse().and_then(|key| typed_entry(key, value.trim()));
-    let entry = entry.map_err(|error| error.to_string())?;
+    let entry = name.trim().parse().and_then(|key| typed_entry(key, value.trim()))?;
     warn_of_value(entry.key(), value);
     Ok(entry)
 }
@@ -58,9 +84,13 @@ fn warn_of_value(key: QosKey, text: &str) {
 }
 
 /// Parses the time for which a channel keeps every event into milliseconds.
-pub fn retention(text: &str) -> Result<u64, String> {
-    let entry = typed_entry(QosKey::RETENTION, text).map_err(|error| error.to_string())?;
-    Ok(entry.setting().1.ok_or("leave --retention out to have none")?.unsigned_abs())
+pub fn retention(text: &str) -> Result<u64, BadSetting> {
+    let entry = typed_entry(QosKey::RETENTION, text)?;
+    Ok(entry
+        .setting()
+        .1
+        .ok_or_else(|| "leave --retention out to have none".to_string())?
+        .unsigned_abs())
 }
 
 /// Parses the age limit of a history into milliseconds.
@@ -70,29 +100,29 @@ pub fn history_age(text: &str) -> Result<u64, ParseError> {
 }
 
 /// Parses `PROPERTY=VALUE` for a new proxy, where `inherit` is an error.
-pub fn proxy_property(text: &str) -> Result<QosEntry, String> {
+pub fn proxy_property(text: &str) -> Result<QosEntry, BadSetting> {
     match property_change(text)? {
         entry if entry.setting().1.is_some() || entry.channel().is_some() => Ok(entry),
-        entry => Err(format!("leave {} out to have it inherited", entry.key())),
+        entry => Err(format!("leave {} out to have it inherited", entry.key()).into()),
     }
 }
 
 /// The same for any other new object. Read the results with [`settings`].
-pub fn property_value(text: &str) -> Result<QosEntry, String> {
+pub fn property_value(text: &str) -> Result<QosEntry, BadSetting> {
     let entry = proxy_property(text)?;
     if entry.channel().is_some() {
-        return Err(format!("set {} with `proxy create` or `qos set --proxy`", entry.key()));
+        return Err(format!("set {} with `proxy create` or `qos set --proxy`", entry.key()).into());
     }
     Ok(entry)
 }
 
 /// Splits `PROPERTY=VALUE`, and checks only what the cluster cannot validate.
-pub fn property_text(text: &str) -> Result<(String, String), String> {
+pub fn property_text(text: &str) -> Result<(String, String), BadSetting> {
     let words = item(text)?.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
     let (name, value) =
         words.ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE"))?;
     if let Ok(key) = name.parse::<QosKey>() {
-        check_unit(key, value).map_err(|error| error.to_string())?;
+        check_unit(key, value)?;
     }
     Ok((name.into(), value.into()))
 }
@@ -106,17 +136,19 @@ pub fn label(text: &str) -> Result<(String, String), String> {
 
 /// Checks that each change is valid at this level and given only once. Reports all errors.
 pub fn check(level: Level, changes: &[QosSetting]) -> Result<(), Failure> {
-    let mut errors = Vec::new();
+    let mut errors: Vec<BadSetting> = Vec::new();
     for (index, (property, value)) in changes.iter().enumerate() {
-        errors.extend(property.check(level, *value).err().map(|error| error.to_string()));
+        errors.extend(property.check(level, *value).err().map(BadSetting::from));
         if changes[..index].iter().any(|(before, _)| before == property) {
-            errors.push(format!("{property} is given twice; give it once"));
+            errors.push(format!("{property} is given twice; give it once").into());
         }
     }
-    match errors.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::usage(errors.join("; ")).hint(PROPERTIES_HINT)),
+    if errors.is_empty() {
+        return Ok(());
     }
+    let code = errors.iter().map(|error| error.code).find(|code| *code != USAGE).unwrap_or(USAGE);
+    let messages = Vec::from_iter(errors.into_iter().map(|error| error.message));
+    Err(Failure::usage(messages.join("; ")).code(code).hint(PROPERTIES_HINT))
 }
 
 /// The checked QoS of a new object at this level.
@@ -149,39 +181,43 @@ pub fn with_flags<const N: usize>(
 }
 
 /// Parses the value of an event property, and checks its range.
-fn number(property: QosKey, text: &str) -> Result<i64, String> {
+fn number(property: QosKey, text: &str) -> Result<i64, BadSetting> {
     match property.parse_value(text) {
         Ok(Some(value)) => Ok(value),
-        Ok(None) => Err(format!("`inherit` does not apply to an event: leave {property} out")),
-        Err(error) => Err(error.to_string()),
+        Ok(None) => {
+            Err(format!("`inherit` does not apply to an event: leave {property} out").into())
+        }
+        Err(error) => Err(error.into()),
     }
 }
 
 /// Parses an event priority.
-pub fn priority(text: &str) -> Result<i16, String> {
+pub fn priority(text: &str) -> Result<i16, BadSetting> {
     number(QosKey::PRIORITY, text)
-        .and_then(|value| i16::try_from(value).map_err(|why| why.to_string()))
+        .and_then(|value| i16::try_from(value).map_err(|why| why.to_string().into()))
 }
 
 /// Parses an event timeout into milliseconds. A bare number is milliseconds.
-pub fn event_timeout(text: &str) -> Result<u32, String> {
+pub fn event_timeout(text: &str) -> Result<u32, BadSetting> {
     let millis = number(QosKey::TIMEOUT, text)?;
     warn_of_value(QosKey::TIMEOUT, text);
-    u32::try_from(millis).map_err(|why| why.to_string())
+    u32::try_from(millis).map_err(|why| why.to_string().into())
 }
 
 /// Parses a start time into Unix milliseconds.
-pub fn start_time(text: &str) -> Result<u64, String> {
+pub fn start_time(text: &str) -> Result<u64, BadSetting> {
     time_of(QosKey::START_TIME, text)
 }
 
 /// Parses a stop time into Unix milliseconds.
-pub fn stop_time(text: &str) -> Result<u64, String> {
+pub fn stop_time(text: &str) -> Result<u64, BadSetting> {
     time_of(QosKey::STOP_TIME, text)
 }
 
-fn time_of(property: QosKey, text: &str) -> Result<u64, String> {
-    let moment = moment(text).map_err(|why| format!("bad_value: {property}: {why}"))?;
+fn time_of(property: QosKey, text: &str) -> Result<u64, BadSetting> {
+    let code = SettingError::BAD_VALUE;
+    let moment = moment(text)
+        .map_err(|why| BadSetting { code, message: format!("{code}: {property}: {why}") })?;
     // 0 means that there is no such time, which only a bare 0 asks for.
     let moment = if text.trim().parse() == Ok(0u64) { 0 } else { moment.max(1) };
     number(property, &moment.to_string()).map(i64::unsigned_abs)
@@ -294,7 +330,7 @@ mod tests {
         ] {
             assert_eq!(property_change(text), Ok((key, value).into()), "{text}");
         }
-        let said = |text| property_value(text).unwrap_err();
+        let said = |text| property_value(text).unwrap_err().message;
         assert!(said("order_policy").contains("PROPERTY=VALUE"));
         assert!(said("colour=red").contains("bad_property"));
         assert!(said("order_policy=random").contains("any, fifo, priority, deadline"));
@@ -321,21 +357,23 @@ mod tests {
         assert_eq!(event_timeout("1m 30s"), Ok(90_000));
         assert_eq!(event_timeout("1us"), Ok(1), "never rounded to none");
         for wrong in ["soon", "60 days", "-1", ""] {
-            let said = event_timeout(wrong).unwrap_err();
+            let said = event_timeout(wrong).unwrap_err().message;
             assert!(said.contains("timeout") && said.contains("0 to 4294967295 ms"), "{said}");
         }
         assert_eq!(priority("-7"), Ok(-7));
-        assert!(priority("40000").unwrap_err().contains("-32767 to 32767"));
-        assert!(priority("inherit").unwrap_err().contains("leave priority out"));
+        assert!(priority("40000").unwrap_err().message.contains("-32767 to 32767"));
+        assert!(priority("inherit").unwrap_err().message.contains("leave priority out"));
     }
 
     #[test]
     fn times_of_events_name_their_property() {
         assert_eq!(start_time("2027-01-31T13:00:00+0100"), Ok(1_801_396_800_000));
         assert_eq!([stop_time("0"), stop_time("1970-01-01T00:00:00Z")], [Ok(0), Ok(1)]);
-        let late = start_time("253402300800000").unwrap_err();
+        let late = start_time("253402300800000").unwrap_err().message;
         assert!(late.contains("start_time") && late.contains("253402300799999"), "{late}");
-        assert!(stop_time("never").unwrap_err().contains("stop_time: 'never' is not a time"));
+        assert!(
+            stop_time("never").unwrap_err().message.contains("stop_time: 'never' is not a time")
+        );
     }
 
     #[test]

@@ -24,14 +24,14 @@ pub enum SettingError {
 }
 
 impl SettingError {
-    /// The codes that the error messages start with.
-    pub const CODES: [&str; 3] = ["bad_property", "bad_value", "unavailable_property"];
+    /// The code of [`SettingError::BadValue`].
+    pub const BAD_VALUE: &str = "bad_value";
 
-    /// One of [`SettingError::CODES`].
+    /// The stable name of the error, which its message starts with.
     pub fn code(&self) -> &'static str {
         match self {
             SettingError::BadProperty(_) => "bad_property",
-            SettingError::BadValue { .. } => "bad_value",
+            SettingError::BadValue { .. } => SettingError::BAD_VALUE,
             SettingError::Unavailable { .. } => "unavailable_property",
         }
     }

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use toml::de::DeValue;
 
 use super::source::Fault;
+use crate::support::values::BadSetting;
 use crate::types::{QosKey, Value, parse};
 
 /// A key and its value. An absent one has the place of its table, and reads as empty.
@@ -134,6 +135,12 @@ impl<'a> Entry<'a> {
 
     pub fn read<T, E: Display>(self, parse: fn(&str) -> Result<T, E>) -> Result<Option<T>, Fault> {
         self.word()?.map(|text| parse(text.trim()).map_err(|why| self.invalid(&why))).transpose()
+    }
+
+    /// Like [`Entry::read`], for the value of a property.
+    pub fn setting<T>(self, parse: fn(&str) -> Result<T, BadSetting>) -> Result<Option<T>, Fault> {
+        let invalid = |why: BadSetting| self.invalid(&why).of_setting(why.code);
+        self.word()?.map(|text| parse(text.trim()).map_err(invalid)).transpose()
     }
 
     pub fn number<T: FromStr>(self) -> Result<Option<T>, Fault> {

@@ -229,8 +229,9 @@ impl File {
             return Err(to.missing("[\"tls://hub.example.com:7400\"]"));
         }
         for pair in priorities.entries()? {
-            let from = values::priority(pair.name).map_err(|why| pair.invalid(&why))?;
-            spec.priorities.insert(from, pair.read(values::priority)?.unwrap_or(from));
+            let from = values::priority(pair.name)
+                .map_err(|why| pair.invalid(&why).of_setting(why.code))?;
+            spec.priorities.insert(from, pair.setting(values::priority)?.unwrap_or(from));
         }
         Ok(spec)
     }
@@ -274,10 +275,12 @@ impl File {
         for entry in table.entries()? {
             let key = QosKey::from_str(entry.name).map_err(|why| {
                 let names = Vec::from_iter(QosKey::all().map(|key| key.definition().name));
-                entry.fault(
-                    &why.to_string(),
-                    suggestion(entry.name, &names).as_deref().unwrap_or(HINT),
-                )
+                entry
+                    .fault(
+                        &why.to_string(),
+                        suggestion(entry.name, &names).as_deref().unwrap_or(HINT),
+                    )
+                    .of_setting(why.code())
             })?;
             let text = if key.definition().domain == Domain::Backoff {
                 entry.list(String::from_str)?.join("/")
@@ -288,7 +291,9 @@ impl File {
             if entries.iter().any(|earlier| earlier.key() == key) {
                 return Err(entry.repeated());
             }
-            entries.push(parsed.map_err(|why| entry.fault(&why.to_string(), HINT))?);
+            entries.push(
+                parsed.map_err(|why| entry.fault(&why.to_string(), HINT).of_setting(why.code()))?,
+            );
             let warning = qos_warnings::of_value(key, &text);
             self.warnings.extend(warning.map(|(message, hint)| entry.fault(&message, &hint)));
         }
@@ -321,14 +326,16 @@ fn schedule(entry: Entry<'_>) -> Result<Schedule, Fault> {
     let expression = times.text()?.ok_or_else(|| times.missing("\"30 2 * * *\""))?;
     let mut spec =
         ScheduleSpec::new(&expression, &event(rest)?).map_err(|why| entry.invalid(&why))?;
-    spec.zone = zone.text()?.unwrap_or_default();
     spec.no_overlap = no_overlap.flag()?;
+    // Each entry is checked when it is added, so that a fault has the line of its own entry.
+    let check = |spec: &ScheduleSpec, entry: &Entry<'_>| {
+        Schedule::of_spec(spec.clone()).map_err(|why| entry.fault(&why.message, &why.hint))
+    };
+    check(&spec, &times)?;
+    spec.zone = zone.text()?.unwrap_or_default();
+    check(&spec, &zone)?;
     spec.deadline_ms = deadline.read(values::seconds)?.map(|s| (s * 1000.0).round() as u64);
-    let mut schedule = Schedule::of_spec(spec).map_err(|why| {
-        let is_named =
-            |entry: &Entry<'_>| entry.value.is_some() && why.message.contains(entry.name);
-        [zone, deadline].into_iter().find(is_named).unwrap_or(times).fault(&why.message, &why.hint)
-    })?;
+    let mut schedule = check(&spec, &deadline)?;
     schedule.event.take_if(|_| is_hidden);
     Ok(schedule)
 }
@@ -339,8 +346,8 @@ fn event(entries: [Entry<'_>; 10]) -> Result<Event, Fault> {
         (Some(_), Some(_)) => return Err(body.repeated()),
         (text, bytes) => Event::of_body(text.map(String::into_bytes).or(bytes).unwrap_or_default()),
     };
-    event.priority = priority.read(values::priority)?.unwrap_or(0);
-    event.timeout_ms = timeout.read(values::event_timeout)?.unwrap_or(0);
+    event.priority = priority.setting(values::priority)?.unwrap_or(0);
+    event.timeout_ms = timeout.setting(values::event_timeout)?.unwrap_or(0);
     event.header.kind = kind.text()?.unwrap_or_default();
     event.header.domain = domain.text()?.unwrap_or_default();
     event.header.name = subject.text()?.unwrap_or_default();

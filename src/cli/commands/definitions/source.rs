@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use aqueduct_client::unstable::text::{self, NotText};
 
-use crate::support::exit::Failure;
+use crate::support::exit::{Failure, USAGE};
 use crate::support::output;
 use crate::types::limits::DEFINITIONS_BYTES_MAX;
 use crate::types::{Code, Rejection};
@@ -25,11 +25,18 @@ pub struct Fault {
     pub hint: String,
     /// The code, if it is the cluster that would refuse.
     pub code: Option<Code>,
+    /// The code otherwise.
+    pub usage_code: &'static str,
 }
 
 impl Fault {
     pub fn new(at: Option<usize>, message: &str, hint: &str) -> Fault {
-        Fault { at, message: message.into(), hint: hint.into(), code: None }
+        Fault { at, message: message.into(), hint: hint.into(), code: None, usage_code: USAGE }
+    }
+
+    /// The same fault, of a property or its value.
+    pub fn of_setting(self, usage_code: &'static str) -> Fault {
+        Fault { usage_code, ..self }
     }
 }
 
@@ -72,13 +79,13 @@ impl Source {
     }
 
     pub fn failure(&self, fault: Fault) -> Failure {
-        let Fault { at, message, hint, code } = fault;
+        let Fault { at, message, hint, code, usage_code } = fault;
         let before = at.and_then(|at| self.text.get(..at));
         let line = before.map(|before| format!(", line {}", before.matches('\n').count() + 1));
         let message = format!("{}{}: {message}", self.name, line.unwrap_or_default());
         let mut failure = match code {
             Some(code) => Failure::from(Rejection::new(code, message)),
-            None => Failure::usage(message),
+            None => Failure::usage(message).code(usage_code),
         };
         failure.pointer = before.and_then(|before| self.pointer(before));
         failure.hint(hint)
