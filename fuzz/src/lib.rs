@@ -1,6 +1,6 @@
 //! What several targets share.
 
-use aqueduct::unstable::machine::Machine;
+use aqueduct::unstable::machine::{Machine, SnapshotError};
 
 /// Splits at the first `separator`. Without one, the second part is empty.
 pub fn split(input: &[u8], separator: u8) -> (&[u8], &[u8]) {
@@ -18,8 +18,7 @@ pub fn headers(lines: &[u8]) -> impl Iterator<Item = (&str, &[u8])> {
 
 /// Gives an encoded state the hash of its contents, which a fuzzer cannot guess.
 pub fn correct_state_hash(state: &mut [u8]) {
-    let Err(error) = Machine::decode(state) else { return };
-    if let Some((_, found)) = error.to_string().split_once("its contents hash to ") {
-        state[5..13].copy_from_slice(&u64::from_str_radix(found, 16).unwrap().to_le_bytes());
+    if let Err(SnapshotError::Hash { found, .. }) = Machine::decode(state) {
+        state[5..13].copy_from_slice(&found.to_le_bytes());
     }
 }

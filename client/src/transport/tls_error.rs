@@ -16,12 +16,17 @@ pub struct TlsError {
     pub message: String,
     /// What to do about it.
     pub hint: String,
+    /// The node's setting that is at fault, if it is one.
+    pub setting: Option<&'static str>,
     cause: Cause,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
     Certificate,
+    /// No trusted CA has issued the certificate.
+    #[cfg_attr(not(feature = "tls"), allow(dead_code))]
+    UnknownIssuer,
     /// The address cannot be dialled by this network.
     Address,
     /// The other side answered, but not in TLS.
@@ -32,7 +37,17 @@ pub(super) enum Cause {
 impl TlsError {
     /// Creates an error about a certificate or key.
     pub fn new(message: impl Into<String>, hint: impl Into<String>) -> TlsError {
-        TlsError { message: message.into(), hint: hint.into(), cause: Cause::Certificate }
+        TlsError {
+            message: message.into(),
+            hint: hint.into(),
+            setting: None,
+            cause: Cause::Certificate,
+        }
+    }
+
+    /// Names the setting that is at fault, unless the error names one already.
+    pub fn about(self, setting: &'static str) -> TlsError {
+        TlsError { setting: self.setting.or(Some(setting)), ..self }
     }
 
     pub(super) fn caused_by(self, cause: Cause) -> TlsError {
@@ -47,6 +62,11 @@ impl TlsError {
     /// Whether the other side answered in something other than TLS.
     pub fn is_plain_answer(&self) -> bool {
         self.cause == Cause::PlainAnswer
+    }
+
+    /// Whether a certificate is refused because no trusted CA has issued it.
+    pub fn is_unknown_issuer(&self) -> bool {
+        self.cause == Cause::UnknownIssuer
     }
 
     /// The error as a client reports it: `unauthorized`, or `bad_request` for an unusable address.

@@ -99,6 +99,11 @@ fn code_and_message(body: &[u8]) -> String {
     parts.join(": ").chars().take(300).collect()
 }
 
+/// The code of an S3 error, such as `NoSuchBucket`, in the body that this client gives for it.
+pub fn error_code(body: &str) -> &str {
+    body.split_once(": ").map_or(body, |(code, _)| code)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,6 +113,7 @@ mod tests {
         let body = "<Error><Code>SignatureDoesNotMatch</Code><Message>Check your key.</Message>\
                     <CanonicalRequest>x-amz-security-token:hidden</CanonicalRequest></Error>";
         assert_eq!(code_and_message(body.as_bytes()), "SignatureDoesNotMatch: Check your key.");
+        assert_eq!(error_code(&code_and_message(body.as_bytes())), "SignatureDoesNotMatch");
         assert_eq!(code_and_message(b"<html>hidden</html>"), "");
     }
 }

@@ -1,22 +1,27 @@
 //! Reads and writes the objects of an archive, and explains why a store refuses.
 
+use std::error::Error;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use object_store::client::HttpError;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
+use object_store::{ObjectStore, ObjectStoreExt, RetryError};
+use rustix::io::Errno;
 
 use super::object::{BASES, BaseId, FILES, LOG, Object, PLANS, Piece};
 use super::url::Url;
-use super::{failure, s3};
+use super::{failure, http, s3};
 use crate::server::env::private;
 use crate::server::offline::{ArchivedBase, ArchivedLog, OfflineError};
 use crate::support::exit::Failure;
 use crate::support::output;
+use crate::transport::TlsError;
 use crate::types::{ClusterId, advice};
 
 /// The objects that are fetched at once.
@@ -24,6 +29,12 @@ const FETCHED_AT_ONCE: usize = 16;
 /// How long a read is repeated. A restore of hours should outlast a short outage of the store.
 const READ_PATIENCE: Duration = Duration::from_secs(180);
 const READ_PAUSE: Duration = Duration::from_secs(2);
+
+/// The errors of the type `T` that have led to `error`.
+fn causes<T: Error + 'static>(error: &object_store::Error) -> impl Iterator<Item = &T> {
+    std::iter::successors(error.source(), |&cause| cause.source())
+        .filter_map(|cause| cause.downcast_ref())
+}
 
 /// Why an object cannot be used.
 #[derive(Debug)]
@@ -175,40 +186,46 @@ impl Store {
 
     /// Only what may pass by itself is `retryable`.
     fn explain(&self, action: &str, error: &object_store::Error) -> Failure {
-        // The errors of a listing all have one variant, so only the text tells them apart.
-        let text = error.to_string();
-        let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
-        let cause = text.rsplit_once(" - ").map_or(&text[..], |(_, cause)| cause);
-        let cause = cause.trim_start_matches("Server returned non-2xx status code: ");
+        let request = causes::<RetryError>(error).next();
+        let (status, body) = request.map_or((None, None), |it| (it.status(), it.body()));
+        let code = body.map(http::error_code);
+        let unsent = causes::<HttpError>(error).next();
+        let cause = match (status, unsent) {
+            (Some(status), _) => format!("{status}: {}", body.unwrap_or_default()),
+            (None, Some(unsent)) => unsent.to_string(),
+            (None, None) => error.to_string(),
+        };
+        // `object_store` gives neither for a redirect without a location, which is S3's for another region.
+        let is_moved = request.is_some() && status.is_none() && unsent.is_none();
+        let tls = causes::<io::Error>(error).find_map(TlsError::of);
+        let is_forbidden = causes::<io::Error>(error).any(|error| {
+            matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
+        });
         let url = &self.url;
         let (message, hint) = match url {
-            Url::Bucket { bucket, .. } if has(&["NoSuchBucket"]) => (
+            Url::Bucket { bucket, .. } if code == Some("NoSuchBucket") => (
                 format!("the bucket '{bucket}' does not exist"),
                 "create it, or correct its name or AWS_ENDPOINT_URL",
             ),
-            Url::Bucket { .. }
-                if has(&["incorrectly configured region", "AuthorizationHeaderMalformed"]) =>
-            {
-                (
-                    format!("{url} is in another region: {cause}"),
-                    "set AWS_REGION to the bucket's region",
-                )
-            }
-            Url::Bucket { .. } if has(&["status code: 401", "status code: 403"]) => (
+            Url::Bucket { .. } if is_moved || code == Some("AuthorizationHeaderMalformed") => (
+                format!("{url} is in another region: {cause}"),
+                "set AWS_REGION to the bucket's region",
+            ),
+            Url::Bucket { .. } if status.is_some_and(|it| matches!(it.as_u16(), 401 | 403)) => (
                 format!("the store does not let these keys {action} {url}: {cause}"),
                 "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, their rights on the bucket, and this machine's clock",
             ),
-            // The advice at the end of that error is about a cluster's certificate.
-            Url::Bucket { .. } if has(&["is not issued by a CA"]) => (
-                format!("cannot {action} {url}: {}", cause.split(';').next().unwrap_or(cause)),
+            // The hint of that error is about a cluster's certificate.
+            Url::Bucket { .. } if tls.is_some_and(TlsError::is_unknown_issuer) => (
+                format!("cannot {action} {url}: {}", tls.map_or(&cause, |tls| &tls.message)),
                 "set SSL_CERT_FILE to a file with the certificate of the CA that issued it",
             ),
-            Url::Directory(_) if has(&["Permission denied", "Read-only file system"]) => (
-                format!("cannot {action} {url}: {text}"),
+            Url::Directory(_) if is_forbidden => (
+                format!("cannot {action} {url}: {cause}"),
                 "check the owner and the permissions of the directory",
             ),
             Url::Directory(_) => {
-                let message = format!("cannot {action} {url}: {text}");
+                let message = format!("cannot {action} {url}: {cause}");
                 return Failure {
                     retryable: true,
                     ..failure(message, "check that disk and its free space")
@@ -362,7 +379,10 @@ impl Folder {
                 (object_store::Error::NotFound { .. }, _) if failure.retryable => {
                     return Err(damaged("is missing"));
                 }
-                (_, Url::Directory(_)) if failure.message.contains("Input/output error") => {
+                (_, Url::Directory(_))
+                    if causes::<io::Error>(&error)
+                        .any(|error| Errno::from_io_error(error) == Some(Errno::IO)) =>
+                {
                     return Err(damaged("cannot be read from its disk"));
                 }
                 (_, Url::Bucket { .. }) if failure.retryable && began.elapsed() < READ_PATIENCE => {

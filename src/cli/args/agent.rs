@@ -31,7 +31,7 @@ pub struct Agent {
     #[arg(long, value_name = "HOST:PORT", value_parser = service)]
     pub service: Option<String>,
     /// URL to GET every second. The host is down while the answer is not 2xx or 3xx.
-    #[arg(long, value_name = "URL", value_parser = check_url)]
+    #[arg(long, value_name = "URL")]
     pub check: Option<WebhookUrl>,
     /// File with the CA certificates (PEM) for an https:// --check [default: the system's].
     #[arg(long, value_name = "FILE", requires = "check")]
@@ -65,8 +65,4 @@ fn agent_check(text: &str) -> Result<String, parse::ParseError> {
 fn service(text: &str) -> Result<String, String> {
     let address = parse::address(text, 0).ok().filter(|address| !address.ends_with(":0"));
     address.ok_or_else(|| "write HOST:PORT, as in 10.0.1.1:8080; a URL belongs to --check".into())
-}
-
-fn check_url(text: &str) -> Result<WebhookUrl, String> {
-    text.parse::<WebhookUrl>().map_err(|error| error.to_string().replace("webhook ", ""))
 }

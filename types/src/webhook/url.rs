@@ -28,18 +28,18 @@ pub struct WebhookUrl {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum WebhookUrlError {
-    #[error("the webhook URL must begin with http:// or https://")]
+    #[error("the URL must begin with http:// or https://")]
     Scheme,
-    #[error("the webhook URL is longer than {} bytes", WebhookUrl::BYTES_MAX)]
+    #[error("the URL is longer than {} bytes", WebhookUrl::BYTES_MAX)]
     Length,
-    #[error("the webhook URL contains a line break or another control character")]
+    #[error("the URL contains a line break or another control character")]
     Control,
     #[error(
-        "the webhook URL needs a host: a name in ASCII, an IPv4 address, or an IPv6 address in brackets"
+        "the URL needs a host: a name in ASCII, an IPv4 address, or an IPv6 address in brackets"
     )]
     Host,
     #[error(
-        "the port of the webhook URL must be 1 to 65535; in a password, write / ? and # as %2F %3F and %23"
+        "the port of the URL must be 1 to 65535; in a password, write / ? and # as %2F %3F and %23"
     )]
     Port,
 }

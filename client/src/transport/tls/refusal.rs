@@ -6,6 +6,7 @@ use rustls::{CertificateError, Error, OtherError};
 
 use super::{Certificate, Trust, algorithm, date};
 use crate::transport::TlsError;
+use crate::transport::tls_error::Cause;
 use crate::types::advice;
 
 /// The most names of a certificate that an error lists.
@@ -22,32 +23,32 @@ const USE_SIGNATURES: &str = "have it signed by a key of ECDSA P-256 or P-384 wi
 const ISSUE_AGAIN: &str =
     concat!("issue an X.509 v3 certificate that is not a CA's, as ", advice!(cert_init), " does");
 
-/// The errors that rustls passes on only by their name, with the problem and the hint of each.
-const BY_NAME: &[(&str, &str, &str)] = &[
+/// The errors that rustls passes on from webpki, with the problem and the hint of each.
+const OF_WEBPKI: &[(webpki::Error, &str, &str)] = &[
     (
-        "UnsupportedCertVersion",
+        webpki::Error::UnsupportedCertVersion,
         "is of X.509 version 1, or has such a certificate in its chain",
         "issue it with extensions: a subjectAltName for a node, basicConstraints for a CA",
     ),
     (
-        "UnsupportedCriticalExtension",
+        webpki::Error::UnsupportedCriticalExtension,
         "has a critical extension in its chain that is not supported, such as certificatePolicies",
         "issue it without marking that extension as critical",
     ),
-    ("CaUsedAsEndEntity", "is the certificate of a CA", ISSUE_AGAIN),
+    (webpki::Error::CaUsedAsEndEntity, "is the certificate of a CA", ISSUE_AGAIN),
     (
-        "EndEntityUsedAsCa",
+        webpki::Error::EndEntityUsedAsCa,
         "is issued by a certificate that is not a CA's",
         "issue the intermediate certificate with basicConstraints=CA:TRUE",
     ),
     (
-        "NameConstraintViolation",
+        webpki::Error::NameConstraintViolation,
         "has a name that the name constraints of its CA do not allow, or they limit a kind of name \
          other than hosts and IP addresses",
         "issue it for allowed names, or by another CA",
     ),
     (
-        "PathLenConstraintViolated",
+        webpki::Error::PathLenConstraintViolated,
         "has more intermediate certificates than its CA allows",
         "issue it by a CA that is nearer to the root",
     ),
@@ -74,7 +75,8 @@ pub fn describe(error: &CertificateError, whose: &str, trust: &Trust, ca_advice:
     let (problem, hint) = match error {
         // A CA of the same name with another key gives a bad signature.
         E::UnknownIssuer | E::BadSignature => {
-            (format!("is not issued by a CA that {} has", trust.source), ca_advice)
+            let message = format!("{whose} is not issued by a CA that {} has", trust.source);
+            return TlsError::new(message, ca_advice).caused_by(Cause::UnknownIssuer);
         }
         E::ExpiredContext { not_after, .. } => (
             format!("expired at {}", date(not_after.as_secs())),
@@ -118,10 +120,9 @@ pub fn describe(error: &CertificateError, whose: &str, trust: &Trust, ca_advice:
         E::BadEncoding => ("is not encoded as X.509 demands".into(), ISSUE_AGAIN),
         E::Other(OtherError(key)) if key.is::<UnsupportedKey>() => (key.to_string(), USE_KEYS),
         E::Other(OtherError(other)) => {
-            let name = other.to_string();
-            match BY_NAME.iter().find(|(known, ..)| *known == name) {
+            match OF_WEBPKI.iter().find(|(known, ..)| other.downcast_ref() == Some(known)) {
                 Some((_, problem, hint)) => (problem.to_string(), *hint),
-                None => (format!("is not accepted: {name}"), ISSUE_AGAIN),
+                None => (format!("is not accepted: {other}"), ISSUE_AGAIN),
             }
         }
         other => (format!("is not accepted: {other}"), ISSUE_AGAIN),

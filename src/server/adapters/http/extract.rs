@@ -1,5 +1,9 @@
 //! Extractors that keep to the limits, and refuse in the API's own JSON.
 
+use std::error::Error;
+use std::fmt::Display;
+
+use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
@@ -22,7 +26,10 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for Path<T> {
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Path<T>, ApiError> {
         let path = axum::extract::Path::from_request_parts(parts, api).await;
-        path.map(|path| Path(path.0)).map_err(|error| invalid("path", &error.body_text()))
+        path.map(|path| Path(path.0)).map_err(|error| match error {
+            PathRejection::FailedToDeserializePathParams(error) => invalid("path", error.kind()),
+            other => invalid("path", other),
+        })
     }
 }
 
@@ -44,7 +51,7 @@ impl<T: DeserializeOwned + IntoParams> FromRequestParts<Api> for Query<T> {
         let query = axum::extract::Query::try_from_uri(&parts.uri);
         query
             .map(|query| Query(query.0, warnings))
-            .map_err(|error| invalid("query", &error.body_text()))
+            .map_err(|error| invalid("query", error.source().unwrap_or(&error)))
     }
 }
 
@@ -59,9 +66,7 @@ pub fn wants_stream(headers: &HeaderMap) -> bool {
     types.any(|media_type| media_type.trim().eq_ignore_ascii_case(EVENT_STREAM))
 }
 
-/// Words one of axum's refusals, which have the form `KIND: CAUSE`.
-fn invalid(part: &str, refusal: &str) -> ApiError {
-    let cause = refusal.split_once(": ").map_or(refusal, |(_, cause)| cause);
+fn invalid(part: &str, cause: impl Display) -> ApiError {
     ApiError::malformed(format!("the {part} is not valid: {cause}"))
 }
 

@@ -40,13 +40,18 @@ pub(super) fn check_cluster(settings: &Settings, undialable: Level, findings: &m
     check_founders(&settings.founders(), &config, findings);
 }
 
-/// Why nobody can dial an address. A name need not resolve yet.
-fn fault(address: &str) -> Option<&'static str> {
-    if address.contains(['$', '{', '%']) && parse::address(address, 0).is_err() {
+/// What a text is instead of a host or an address, if that is plain to see.
+fn mistake(text: &str) -> Option<&'static str> {
+    if text.contains(['$', '{', '%']) && parse::address(text, 0).is_err() {
         return Some("has a variable that was not expanded");
     }
-    if address.contains("://") {
-        return Some("is a URL: leave out the scheme");
+    text.contains("://").then_some("is a URL: leave out the scheme")
+}
+
+/// Why nobody can dial an address. A name need not resolve yet.
+fn fault(address: &str) -> Option<&'static str> {
+    if let Some(mistake) = mistake(address) {
+        return Some(mistake);
     }
     let Some((host, _)) = address.rsplit_once(':').filter(|_| parse::address(address, 0).is_ok())
     else {
@@ -70,7 +75,7 @@ fn check_host(settings: &Settings, findings: &mut Findings) {
     let why = match &host {
         Some(host) => fault(&format!("{host}:1")),
         None if parse::address(given, 0).is_ok() => Some("has a port: give only the host"),
-        None => fault(given).map(|why| if why.contains("HOST") { "is not a host" } else { why }),
+        None => mistake(given),
     };
     let (None, Some(host)) = (why, host) else {
         let why = why.unwrap_or("is not a host");

@@ -50,12 +50,9 @@ pub(super) fn check_tls(settings: &Settings, findings: &mut Findings) {
     }
 }
 
-/// The error as a finding about the first setting that it names.
+/// The error as a finding about its setting.
 pub fn tls_finding(error: &TlsError) -> Finding {
-    let keys = Settings::default().table().into_iter().map(|(key, _)| key);
-    let named = keys.filter(|key| key.starts_with("tls_"));
-    let first = named.filter_map(|key| Some((error.message.find(&key)?, key))).min();
-    let key = first.map_or_else(|| "tls_cert_file".into(), |(_, key)| key);
+    let key = error.setting.unwrap_or("tls_cert_file").into();
     Finding { level: Level::Error, key, message: error.to_string() }
 }
 

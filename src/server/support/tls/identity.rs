@@ -105,16 +105,19 @@ impl Identity {
         let key_pem = key_path.map(|path| read_pem(key_setting, path)).transpose()?;
         let key = key_pem.as_ref().unwrap_or(&pem).key().map_err(|error| match key_path {
             None => TlsError::new(error.message, format!("set {key_setting}")),
-            Some(_) => error,
+            Some(_) => error.about(key_setting),
         })?;
         let key_pem = key_pem.as_ref().unwrap_or(&pem);
+        let of_key = if key_path.is_some() { key_setting } else { setting };
         let mut all = chain.iter().map(|der| Certificate::parse(der));
         let likely = all.position(|read| read.is_some_and(|read| !read.is_ca)).unwrap_or(0);
         let key = provider().key_provider.load_private_key(key).map_err(|_| {
             let kind = Certificate::parse(&chain[likely]).map(|read| read.key_kind());
             let kind = kind.map(|kind| format!(" (the certificate is for {kind})"));
             let problem = "holds a key that is damaged, or of a kind that is not supported";
-            key_pem.error(&format!("{problem}{}", kind.unwrap_or_default()), USABLE_KEYS)
+            key_pem
+                .error(&format!("{problem}{}", kind.unwrap_or_default()), USABLE_KEYS)
+                .about(of_key)
         })?;
         let has_key = |der: &CertificateDer<'static>| {
             CertifiedKey::new(vec![der.clone()], key.clone()).keys_match().is_ok()
@@ -131,7 +134,9 @@ impl Identity {
         }
         if own.is_none() {
             let problem = format!("is not the key of the certificate in {}", pem.source());
-            return Err(key_pem.error(&problem, "use the two files that were made together"));
+            return Err(key_pem
+                .error(&problem, "use the two files that were made together")
+                .about(of_key));
         }
         let info = CertificateInfo::of(setting, path, &chain[0], &issuers(&chain, trusted));
         let info = info.ok_or_else(malformed)?;

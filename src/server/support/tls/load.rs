@@ -21,6 +21,7 @@ use aqueduct_client::unstable::tls::{Connector, Pem, Trust, describe, provider};
 use crate::types::advice;
 
 const CA_SETTING: &str = "tls_ca_file";
+const BRIDGE_CA_SETTING: &str = "tls_bridge_ca_file";
 pub(super) const PEER_CA_ADVICE: &str =
     "if it is a node of this cluster, put the certificate of its CA into tls_ca_file";
 const BRIDGE_CA_ADVICE: &str = "put the certificate of that cluster's CA into tls_bridge_ca_file";
@@ -53,10 +54,12 @@ impl Default for Loaded {
 
 impl Loaded {
     pub fn read(files: &TlsFiles, warnings: &Warnings) -> Result<Loaded, TlsError> {
+        let of_ca = |error: TlsError| error.about(CA_SETTING);
         let ca_pem = files.ca.as_deref().map(|path| read_pem(CA_SETTING, path)).transpose()?;
-        let ca = ca_pem.as_ref().map(Trust::of).transpose()?;
+        let ca = ca_pem.as_ref().map(Trust::of).transpose().map_err(of_ca)?;
         let bridge_trust = match &files.bridge_ca {
-            Some(path) => Trust::of(&read_pem("tls_bridge_ca_file", path)?)?,
+            Some(path) => Trust::of(&read_pem(BRIDGE_CA_SETTING, path)?)
+                .map_err(|error| error.about(BRIDGE_CA_SETTING))?,
             None => ca.clone().map_or_else(Trust::system, Trust::and_system),
         };
         let tls_for_rpc = files.bridge_ca.is_some() || files.mode == TlsMode::Required;
@@ -64,7 +67,8 @@ impl Loaded {
         if files.mode == TlsMode::Off {
             return Ok(Loaded { bridges, ..Loaded::default() });
         }
-        let trusted = ca_pem.as_ref().map(Pem::certificates).transpose()?.unwrap_or_default();
+        let trusted =
+            ca_pem.as_ref().map(Pem::certificates).transpose().map_err(of_ca)?.unwrap_or_default();
         let (own, peer) = identities(files, &trusted)?;
         let mut certificates = vec![own.info.clone()];
         certificates.extend(files.peer_cert.as_ref().map(|_| peer.info.clone()));
@@ -74,21 +78,23 @@ impl Loaded {
             let source = format!("this node, which sets no {CA_SETTING},");
             Trust::listing(source, peer.key.cert[..1].to_vec())
         });
-        let endpoints = Some(Endpoints::new(&own, &peer, peer_trust, warnings.clone())?);
+        let endpoints = Endpoints::new(&own, &peer, peer_trust, warnings.clone());
+        let endpoints = Some(endpoints.map_err(|error| error.about(peer.info.setting))?);
         Ok(Loaded { mode: files.mode, endpoints, bridges, certificates })
     }
 }
 
 /// Reads the PEM file of a setting, which may be a pipe.
-pub(crate) fn read_pem(setting: &str, path: &Path) -> Result<Pem, TlsError> {
+pub(crate) fn read_pem(setting: &'static str, path: &Path) -> Result<Pem, TlsError> {
     let source = format!("{setting} {}", path.display());
-    match secret_files::read(path) {
+    let pem = match secret_files::read(path) {
         Ok(bytes) => Pem::parse(source, &bytes),
         Err(error) => Err(TlsError::new(
             format!("cannot read {source}: {error}"),
             "check the path, and that this user may read the file",
         )),
-    }
+    };
+    pem.map_err(|error| error.about(setting))
 }
 
 fn to_bridges(trust: Trust, tls_for_rpc: bool) -> ByScheme {
@@ -109,18 +115,20 @@ fn identities(
                 advice!(cert_init),
                 " makes them"
             ),
-        ));
+        )
+        .about("tls_mode"));
     };
     let own =
         Identity::read(("tls_cert_file", cert), ("tls_key_file", files.key.as_deref()), trusted)?;
     let peer = match (&files.peer_cert, files.peer_key.as_deref()) {
         (Some(cert), key) => {
-            Identity::read(("tls_peer_cert_file", cert), ("tls_peer_key_file", key), trusted)?
+            Identity::read(("tls_peer_cert_file", cert), ("tls_peer_key_file", key), trusted)
+                .map_err(|error| error.about("tls_peer_cert_file"))?
         }
         (None, None) => own.clone(),
         (None, Some(_)) => {
             let message = "tls_peer_key_file is set, but tls_peer_cert_file is not";
-            return Err(TlsError::new(message, "set both, or neither"));
+            return Err(TlsError::new(message, "set both, or neither").about("tls_peer_key_file"));
         }
     };
     Ok((own, peer))

@@ -231,8 +231,9 @@ impl Database {
                 .cache_capacity(CACHE_BYTES)
                 .flush_every_ms(None);
             match protect(path, "opening", || config.open()) {
+                // sled reports a held lock with this kind, which no error of the system has.
                 Err(StorageError::Io { error, .. })
-                    if error.to_string().contains("acquire lock") && Instant::now() < deadline =>
+                    if error.kind() == io::ErrorKind::Other && Instant::now() < deadline =>
                 {
                     std::thread::sleep(Duration::from_millis(5));
                 }
