@@ -1,7 +1,7 @@
 // What needs an operator's attention, from the state of the cluster.
 
 import { bytes, capitalized, count, duration, percent, plural, sentence, visible } from "./format.js";
-import { bridgeTone, memberState, nodeTone, proxyTrouble } from "./health.js";
+import { bridgeTone, decodeNodeState, memberState, nodeTone, proxyTrouble } from "./health.js";
 
 /** A channel is nearly full from this share of `max_queue_bytes`. */
 const NEARLY_FULL = 0.8;
@@ -11,9 +11,9 @@ const isAlarming = (tone) => tone === "warn" || tone === "bad";
 
 function ofNode(node) {
   if (!isAlarming(nodeTone(node))) return null;
-  const [state, ...reason] = node.state.split(": ");
-  const text = sentence(reason.join(": ")) || node.addr;
-  return alarm(nodeTone(node), `Node ${node.id}: ${state}`, text, ["nodes"]);
+  const { name, reason } = decodeNodeState(node.state);
+  const text = sentence(reason) || node.addr;
+  return alarm(nodeTone(node), `Node ${node.id}: ${name}`, text, ["nodes"]);
 }
 
 function ofClock({ message, hint }) {

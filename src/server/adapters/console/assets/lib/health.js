@@ -5,10 +5,16 @@ import { duration, plural } from "./format.js";
 /** A member cluster reports every few seconds. After this long it counts as silent. */
 const SILENT_MS = 30_000;
 
+/** A node's state as `{name, reason}`. Protocol 18 carries both in one text, which only this function reads. */
+export function decodeNodeState(state) {
+  const [name, ...reason] = state.split(": ");
+  return { name, reason: reason.join(": ") };
+}
+
 export function nodeTone({ role, state }) {
   if (state === "healthy") return "good";
   if (role === "down") return "bad";
-  return state.startsWith("catching up") ? "accent" : "warn";
+  return decodeNodeState(state).name === "catching up" ? "accent" : "warn";
 }
 
 /** `{tone, text}` for the `activity` of a proxy that is stuck, failing or abandoned; otherwise null. */
@@ -45,7 +51,7 @@ export function memberState({ report, last_seen_ms }) {
   );
   if (troubled) return { text: `bridge ${troubled.state}`, tone: bridgeTone(troubled.state) };
   const node = report.nodes.find(({ state }) => state !== "healthy");
-  if (node) return { text: `node ${node.id} ${node.state.split(":")[0]}`, tone: "warn" };
+  if (node) return { text: `node ${node.id} ${decodeNodeState(node.state).name}`, tone: "warn" };
   return { text: "running", tone: "good" };
 }
 

@@ -2,7 +2,7 @@
 
 import { cluster } from "../lib/cluster.js";
 import { count } from "../lib/format.js";
-import { nodeTone } from "../lib/health.js";
+import { decodeNodeState, nodeTone } from "../lib/health.js";
 import { h } from "../ui/dom.js";
 import { badge, detail, state } from "../ui/parts.js";
 
@@ -27,7 +27,7 @@ function tile(node) {
     "li",
     { "data-key": id, "data-node": id, "data-role": role },
     h("div", { class: "toolbar" }, h("strong", {}, `Node ${id}`), roleBadge(node)),
-    state(node.state.split(":")[0], nodeTone(node)),
+    state(decodeNodeState(node.state).name, nodeTone(node)),
     detail(addr),
     detail(role === "down" ? "not participating" : `applied ${count(applied)}`),
   );

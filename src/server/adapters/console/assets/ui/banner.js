@@ -39,8 +39,7 @@ export function banner() {
   }
   if (!cluster.hasLeader) {
     const text = "Publishing and delivery wait until a majority of the nodes has elected one.";
-    const cause = sentence(cluster.reason.match(/^no leader is known: (.*)/s)?.[1]);
-    return frame("warn", "The cluster has no leader.", `${text} ${cause}`);
+    return frame("warn", "The cluster has no leader.", `${text} ${sentence(cluster.reason)}`);
   }
   const refusal = cluster.overview?.publishes_refused;
   if (refusal) {
