@@ -8,7 +8,7 @@ use aqueduct::client::{
     AdminClient, AdminError, AdminOptions, Client, ConnectionEvent, LaneChoice, Options,
     SubscribeOptions, Verdict,
 };
-use aqueduct::types::{Code, Name, NodeId, Rejection};
+use aqueduct::types::{Cause, Code, Name, NodeId, Rejection};
 use aqueduct::wire::admin::{ConnectionList, ConnectionReport};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -141,13 +141,14 @@ async fn a_closed_client_hears_why_and_gets_its_events_again() {
 
         let closed = operator.close_connection(id).await.unwrap().value;
         assert_eq!((&closed.id, closed.in_flight), (id, 1));
-        let reason = loop {
-            if let ConnectionEvent::Reconnecting { reason, .. } = soon(events.recv()).await.unwrap()
+        let (reason, cause) = loop {
+            if let ConnectionEvent::Reconnecting { reason, cause, .. } =
+                soon(events.recv()).await.unwrap()
             {
-                break reason;
+                break (reason, cause);
             }
         };
-        assert!(reason.contains(ConnectionReport::CLOSED_BY_OPERATOR), "{reason}");
+        assert_eq!(cause, Some(Cause::ClosedByOperator), "{reason}");
         let again = soon(subscriber.next()).await.unwrap();
         assert_eq!((again.seq, again.delivery), (seq, 2));
         list(&operator, |list| list.connections.iter().all(|open| open.id != *id)).await;

@@ -30,6 +30,7 @@ pub mod limits;
 mod member_cluster;
 mod moves;
 mod name;
+mod node_trouble;
 mod order_key;
 mod outcome;
 pub mod parse;
@@ -89,7 +90,7 @@ pub use qos::{
 };
 pub use quota::{QuotaResource, QuotaSpec, QuotaUsage};
 pub use ranges::{SeqRange, SeqRanges};
-pub use rejection::{Code, Rejection};
+pub use rejection::{Cause, Code, Rejection};
 pub use route::{HopPosition, Route};
 pub use side::Side;
 pub use start::Start;
@@ -109,6 +110,7 @@ pub mod unstable {
     pub use crate::cloud_event::attributes::is_reserved_attribute;
     pub use crate::cloud_event::data::Data as CloudData;
     pub use crate::cloud_event::json::split_cloud_event;
+    pub use crate::node_trouble::NodeTrouble;
     pub use crate::order_key::read_key;
     pub use crate::qos::QosEntry;
     pub use crate::qos::key::FOREVER;

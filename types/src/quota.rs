@@ -6,9 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{ChannelSet, Code, Name, Rejection, limits};
 
-/// How the message of a quota's refusal begins. [`Code`] cannot grow, so clients know it by this.
-const REFUSAL_PREFIX: &str = "quota '";
-
 /// Something that a quota can limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -156,33 +153,5 @@ impl QuotaUsage {
             QuotaResource::Schedules => self.schedules,
             QuotaResource::EventsPerS => self.events_per_s,
         }
-    }
-}
-
-impl Rejection {
-    /// The refusal by the quota `name`, whose limit on `resource` is `max`.
-    #[doc(hidden)]
-    pub fn of_quota(name: &Name, resource: QuotaResource, max: u64) -> Rejection {
-        let (code, advice) = match resource {
-            QuotaResource::Bytes => (
-                Code::ChannelFull,
-                "consume or purge pending events, drop dead letters, cancel last values",
-            ),
-            QuotaResource::EventsPerS => (Code::Overloaded, "publish more slowly"),
-            _ => (Code::NotAllowed, "remove some that nobody uses"),
-        };
-        Rejection::new(
-            code,
-            format!("{REFUSAL_PREFIX}{name}' has reached its max_{resource} of {max}"),
-        )
-        .hint(format!(
-            "{advice}, or ask an operator for more; {} shows the use",
-            advice_text!(quota_ls)
-        ))
-    }
-
-    /// The name of the quota that has refused the request, if one has.
-    pub fn quota(&self) -> Option<&str> {
-        Some(self.message.strip_prefix(REFUSAL_PREFIX)?.split_once('\'')?.0)
     }
 }

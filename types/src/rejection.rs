@@ -1,10 +1,15 @@
 //! Rejections: the errors that the cluster and the client return, with stable codes.
 
+mod cause;
+mod protocol18;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+pub use self::cause::Cause;
+use self::protocol18::Encoded;
 use super::ProxyId;
 
 /// The reason for a [`Rejection`]. Codes are stable, so programs can match on them.
@@ -169,11 +174,12 @@ impl fmt::Display for Code {
     }
 }
 
-/// The error for a refused or failed request. Match on `code`, and show `message` and `hint` to the
-/// user. `Display` omits the hint.
+/// The error for a refused or failed request. Match on `code` and `cause`, and show `message` and
+/// `hint` to the user. `Display` omits the hint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
 #[error("{message} ({code})")]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(from = "Encoded", into = "Encoded")]
 pub struct Rejection {
     /// The stable reason.
     pub code: Code,
@@ -181,14 +187,37 @@ pub struct Rejection {
     pub message: String,
     /// Advice on how to proceed. May be empty.
     pub hint: String,
-    /// For [`Code::OutOfSequence`], the lane sequence that the cluster expects next.
+    /// For [`Code::OutOfSequence`], the sequence that the cluster expects. For a publish with another
+    /// code, the lane sequence of the event at fault, if it is a single one.
     pub expected: Option<u64>,
+    /// More about the reason, where the code has several. It is boxed to keep results small.
+    #[serde(skip)]
+    pub cause: Option<Box<Cause>>,
 }
 
 impl Rejection {
     /// Creates a rejection without a hint.
     pub fn new(code: Code, message: impl Into<String>) -> Rejection {
-        Rejection { code, message: message.into(), hint: String::new(), expected: None }
+        Rejection {
+            code,
+            message: message.into(),
+            hint: String::new(),
+            expected: None,
+            cause: None,
+        }
+    }
+
+    /// More about the reason, where the code has several.
+    pub fn cause(&self) -> Option<&Cause> {
+        self.cause.as_deref()
+    }
+
+    /// The name of the quota that has refused the request, if one has.
+    pub fn quota(&self) -> Option<&str> {
+        match self.cause()? {
+            Cause::Quota { name, .. } => Some(name.as_str()),
+            _ => None,
+        }
     }
 
     /// Sets the hint.
@@ -215,6 +244,7 @@ impl Rejection {
                 "publish from sequence {expected} on, or give no number: the client continues the lane"
             ),
             expected: Some(expected),
+            cause: None,
         }
     }
 }

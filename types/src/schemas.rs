@@ -5,8 +5,8 @@ use utoipa::openapi::schema::{AdditionalProperties, ArrayBuilder, ObjectBuilder,
 use utoipa::{PartialSchema, ToSchema};
 
 use super::{
-    ChannelSet, ClusterId, ConsumeSet, Name, PropertyValue, ProxySet, Qos, QosKey, Subscription,
-    TypePattern, limits,
+    Cause, ChannelSet, ClusterId, ConsumeSet, Name, PropertyValue, ProxySet, Qos, QosKey,
+    Subscription, TypePattern, limits,
 };
 
 macro_rules! schemas {
@@ -47,6 +47,20 @@ schemas! {
     Qos => ObjectBuilder::new()
         .additional_properties(Some(AdditionalProperties::RefOr(PropertyValue::schema())))
         .description(Some("The QoS properties that are set at one level, by name."));
+    // One object and an open `kind`, so that a generated client can read the kinds of later releases.
+    Cause => ObjectBuilder::new()
+        .property("kind", text("A stable name of the cause, such as `quota`. It decides which other fields are present."))
+        .required("kind")
+        .property("name", text("The quota, channel, user, schedule, proxy or pool concerned."))
+        .property("resource", text("With `quota`: what is used up, such as `bytes`."))
+        .property("max", count("With `quota`: the limit."))
+        .property("behind", count("With `index_building`: how many events the index lacks."))
+        .property("host", text("With `webhook_not_allowed`: the entry that `webhook_allow` lacks."))
+        .description(Some("More about the reason for an error, where its code has several."));
+}
+
+fn count(description: &str) -> ObjectBuilder {
+    ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(0)).description(Some(description))
 }
 
 fn text(description: &str) -> ObjectBuilder {

@@ -17,6 +17,7 @@ use super::target::Target;
 use super::{FaultContext, FaultState, Inject, damage};
 use crate::history::What;
 use crate::testbed::{NodeInfo, State, Testbed};
+use aqueduct::types::unstable::NodeTrouble;
 
 /// Invariant: the witness is quarantined as diverged, also after a restart, and keeps its log.
 const STAYS_OUT: &str = "diverged-stays-out";
@@ -100,7 +101,7 @@ async fn check_witness(
 ) -> Result<Option<String>> {
     let is_out = |nodes: &[NodeInfo]| {
         let state = nodes.iter().find(|node| node.id == witness).map(|node| &node.state);
-        matches!(state, Some(State::Quarantined(why)) if why.contains("has diverged"))
+        matches!(state, Some(State::Quarantined(why)) if NodeTrouble::of(why) == Some(NodeTrouble::Diverged))
     };
     let registry = scene.testbed.registry();
     let stopped = registry.until(&format!("node {witness} stops"), STOPS_WITHIN, is_out).await;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use aqueduct::client::AdminError;
+use aqueduct::types::unstable::NodeTrouble;
 use aqueduct::unstable::storage::BALLAST;
 use aqueduct::wire::admin::{ChannelReport, NodeReport, ProxyReport, Role};
 use parking_lot::Mutex;
@@ -131,9 +132,11 @@ impl Probe for AdminProbe {
 
 fn view(report: &NodeReport, life: u64) -> NodeView {
     let role = match report.role {
-        Role::Down if report.state.contains("has diverged") => "diverged",
-        Role::Down if report.state.starts_with("quarantined") => "quarantined",
-        Role::Down => "stopped",
+        Role::Down => match NodeTrouble::of(&report.state) {
+            Some(NodeTrouble::Diverged) => "diverged",
+            Some(NodeTrouble::Quarantined) => "quarantined",
+            _ => "stopped",
+        },
         role => role.as_str(),
     };
     NodeView {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use crate::types::{ClusterId, LaneId, Name, NodeId, Rejection, Seq, SeqRange};
+use crate::types::{Cause, ClusterId, LaneId, Name, NodeId, Rejection, Seq, SeqRange};
 
 /// The common outcome of consecutive events of a lane. Ranges are reported in lane order, without
 /// gaps.
@@ -104,7 +104,8 @@ pub enum ConnectionEvent {
         cluster: ClusterId,
     },
     /// The connection was lost or could not be made. The next attempt follows after `retry_in`.
-    Reconnecting { reason: String, retry_in: Duration },
+    /// `cause` is that of the rejection with which a server has refused or closed the connection.
+    Reconnecting { reason: String, cause: Option<Cause>, retry_in: Duration },
     /// A plain subscriber of `channel` missed events that are no longer retained.
     Gap { channel: Name, missed: SeqRange },
     /// The client has closed and will not reconnect.

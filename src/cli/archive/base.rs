@@ -10,12 +10,12 @@ use super::failure;
 use super::inventory::{Base, Inventory};
 use super::object::{BaseId, FILES, Object};
 use super::store::Folder;
-use crate::server::node::DISK_SHORT;
 use crate::server::offline::ArchivedBase;
 use crate::server::storage::FileInfo;
 use crate::support::backups;
 use crate::support::connect::Admin;
 use crate::support::exit::Failure;
+use crate::types::unstable::NodeTrouble;
 
 /// The files that are in memory at once.
 const SENT_AT_ONCE: usize = 3;
@@ -120,7 +120,8 @@ impl Upload<'_> {
                 // Any request about the backup keeps it, and this one has the shortest answer.
                 admin.backup_has_removed(id).await?;
                 if began.elapsed() >= PINNED_ON_SHORT_DISK_MAX
-                    && admin.node_status().await?.state == DISK_SHORT
+                    && NodeTrouble::of(&admin.node_status().await?.state)
+                        == Some(NodeTrouble::DiskShort)
                 {
                     let message =
                         "the node's disk is short, and a backup keeps it from deleting files";

@@ -10,10 +10,10 @@ use futures::future::try_join;
 use super::bridge;
 use super::proxies::state;
 use crate::args::{Common, Format, Status};
-use crate::server::node::{DISK_FULL, DISK_SHORT};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
 use crate::types::advice;
+use crate::types::unstable::NodeTrouble;
 use crate::wire::admin::{
     Answer, ArchiveReport, Audit, ClusterStatus, KeyIndexBuild, StatusReport, StretchedTiming,
     TroubledProxy,
@@ -82,7 +82,9 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
 
 /// While a node lacks disk space, a warning that names the channel with the most bytes.
 fn largest_channel(status: &ClusterStatus) -> Option<String> {
-    let is_lack = |state: &str| state == DISK_SHORT || state.starts_with(DISK_FULL);
+    let is_lack = |state: &str| {
+        matches!(NodeTrouble::of(state), Some(NodeTrouble::DiskShort | NodeTrouble::DiskFull))
+    };
     status.nodes.iter().find(|node| is_lack(&node.state))?;
     let stored =
         status.channels.iter().filter(|channel| !channel.best_effort && channel.retained_bytes > 0);

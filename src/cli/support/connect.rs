@@ -18,8 +18,8 @@ use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options}
 use crate::server::env::TokioRuntime;
 use crate::transport::{Net, Network};
 use crate::types::parse::{self, Scheme};
-use crate::types::{ClusterId, Code, Name, NodeId, Right, TokenDigest};
-use crate::wire::admin::{ClusterInfo, ConnectionReport, Member};
+use crate::types::{Cause, ClusterId, Code, Name, NodeId, Right, TokenDigest};
+use crate::wire::admin::{ClusterInfo, Member};
 
 /// The admin client of all commands, which dials the addresses of every adapter.
 pub type Admin = AdminClient<Network>;
@@ -211,10 +211,11 @@ pub async fn accepts_token(common: &Common, token: &str) -> Result<bool, Failure
 /// Prints a note for each `connections close`, after which the client is back too soon for any other.
 async fn note_closes(mut events: mpsc::Receiver<ConnectionEvent>) {
     while let Some(event) = events.recv().await {
-        if let ConnectionEvent::Reconnecting { reason, .. } = event
-            && reason.contains(ConnectionReport::CLOSED_BY_OPERATOR)
+        if let ConnectionEvent::Reconnecting {
+            cause: Some(cause @ Cause::ClosedByOperator), ..
+        } = event
         {
-            eprintln!("note: {}; reconnecting", ConnectionReport::CLOSED_BY_OPERATOR);
+            eprintln!("note: {}; reconnecting", cause.rejection().message);
         }
     }
 }

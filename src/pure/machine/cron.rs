@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::state_hash::{self, HashKind};
 use super::{Channel, Machine, Proxy, Publish, is_of_bridge};
 use crate::machine::old_rules::OldRule;
-use crate::types::{ChannelId, Code, LaneId, Name, Rejection, Seq, Timestamp, advice};
+use crate::types::{Cause, ChannelId, LaneId, Name, Rejection, Seq, Timestamp};
 
 /// All schedules, by channel and name.
 pub(super) type Schedules = BTreeMap<(ChannelId, Name), Schedule>;
@@ -189,6 +189,5 @@ impl Machine {
 }
 
 pub fn unknown_schedule(name: &Name) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("the channel has no schedule '{name}'"))
-        .hint(concat!(advice!(cron_ls), " lists the schedules"))
+    Cause::UnknownSchedule { name: name.clone() }.rejection()
 }

@@ -12,8 +12,8 @@ use super::{Channel, Machine, Publish, events, is_of_bridge};
 use crate::machine::old_rules::OldRule;
 use crate::types::unstable::FOREVER;
 use crate::types::{
-    ChannelId, Code, Name, QosKey, QuotaResource, QuotaSpec, QuotaUsage, Rejection, Route, advice,
-    limits,
+    Cause, ChannelId, Code, Name, QosKey, QuotaResource, QuotaSpec, QuotaUsage, Rejection, Route,
+    advice, limits,
 };
 
 /// The definitions by name.
@@ -74,7 +74,8 @@ impl Ceiling<'_> {
 impl QuotaAccount {
     /// The rejection of more of a resource.
     pub fn refusal(&self, resource: QuotaResource) -> Rejection {
-        Rejection::of_quota(&self.name, resource, self.spec.limit(resource).unwrap_or(0))
+        let max = self.spec.limit(resource).unwrap_or(0);
+        Cause::Quota { name: self.name.clone(), resource, max }.rejection()
     }
 
     /// Its channels, with those of dead letters.

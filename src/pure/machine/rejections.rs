@@ -1,7 +1,7 @@
 //! Rejections that several commands and queries of the machine share.
 
 use super::Channel;
-use crate::types::{Code, Name, Rejection, Side, advice};
+use crate::types::{Cause, Code, Name, Rejection, Side, advice};
 
 pub(super) fn unknown_channel() -> Rejection {
     Rejection::new(Code::UnknownChannel, "the channel does not exist any more")
@@ -36,11 +36,7 @@ pub(super) fn unknown_lane() -> Rejection {
 }
 
 pub fn unknown_user(name: &Name) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("there is no user '{name}'")).hint(concat!(
-        "look at ",
-        advice!(user_ls),
-        "; `root` is the nodes' client token, and cannot be changed here"
-    ))
+    Cause::UnknownUser { name: name.clone() }.rejection()
 }
 
 /// The rejection of an event for which the channel has no room.
@@ -52,8 +48,7 @@ pub(super) fn channel_full(channel: &Channel) -> Rejection {
         true => format!("{events} pending events, at most {length} (max_queue_length)"),
         false => format!("{} of {} pending bytes", pending.bytes, admission.max_queue_bytes),
     };
-    Rejection::new(Code::ChannelFull, format!("channel '{name}' is full: {full}"))
-        .hint(concat!("resend when its consumers have caught up, or raise the limit; if nobody uses one of its proxies, run ", advice!(proxy_rm)))
+    Cause::QueueFull { name: name.clone() }.rejection_with(&full)
 }
 
 /// The rejection of an attempt to supply `@system`.
@@ -75,8 +70,7 @@ pub fn no_system_channel() -> Rejection {
 }
 
 pub fn no_webhook(proxy: &Name) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("proxy '{proxy}' has no webhook"))
-        .hint(concat!(advice!(webhook_url), " gives it one"))
+    Cause::UnknownWebhook { name: proxy.clone() }.rejection()
 }
 
 /// The rejection for an access key that does not exist. It does not quote the id, which may be a secret

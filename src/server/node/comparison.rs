@@ -9,12 +9,12 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::core::consensus::Stall;
 use crate::core::system::{Announcer, Kind};
 use crate::operations::admin::AdminContext;
 use crate::support::log::{error, info, warn};
 use crate::support::metrics::Sample;
 use crate::types::NodeId;
+use crate::types::unstable::NodeTrouble;
 use crate::wire::admin::{NodeDifference, NodeReport, Role};
 
 /// The pause after a comparison, and before another attempt at a checkpoint.
@@ -129,8 +129,11 @@ async fn compare_once(
             warn!(%error, "leadership could not be handed over");
         }
     }
-    let is_stalled =
-        |id| reports.iter().any(|node| node.id == id && node.state.starts_with(Stall::PREFIX));
+    let is_stalled = |id| {
+        reports
+            .iter()
+            .any(|node| node.id == id && NodeTrouble::of(&node.state) == Some(NodeTrouble::Stalled))
+    };
     let members = admin.replica().members();
     let missing = members
         .iter()

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::context::{NodeContext, RunOutcome};
 use super::error::NodeError;
-use super::health::{DISK_FULL, Health};
+use super::health::Health;
 use super::http;
 use super::ready::Announcement;
 use super::system::announce_outage;
@@ -20,6 +20,7 @@ use crate::core::system::Kind;
 use crate::support::env::Runtime;
 use crate::support::log::{info, warn};
 use crate::transport::Listener;
+use crate::types::unstable::NodeTrouble;
 use crate::types::{Code, Rejection, limits};
 
 /// Interval between checks of the free space.
@@ -32,7 +33,7 @@ pub async fn serve(
     full: &StorageError,
     announce: &impl Fn(Announcement),
 ) -> Result<RunOutcome, NodeError> {
-    let state = format!("{DISK_FULL}: {full}");
+    let state = NodeTrouble::DiskFull.because(full);
     warn!("{state}; this node takes no part until there is room");
     let (sockets, http) = context.bind().await?;
     let health = Health::starting(context.ports.clone());

@@ -30,6 +30,7 @@ use crate::operations::handover;
 use crate::support::env::{OneAtATime, TokioRuntime, Watch, WatchSender, watch};
 use crate::support::metrics::Sample;
 use crate::support::tls::TlsMode;
+use crate::types::unstable::NodeTrouble;
 
 /// State of a node that is in service but has too little disk space for publishes.
 pub const DISK_SHORT: &str = "disk short";
@@ -145,7 +146,9 @@ impl LocalNode for Health {
             return "stopping".into();
         }
         match self.services() {
-            Ok(services) if services.node.replica.room().short => DISK_SHORT.into(),
+            Ok(services) if services.node.replica.room().short => {
+                NodeTrouble::DiskShort.as_str().into()
+            }
             _ => self.0.memory.state().unwrap_or_else(|| "healthy".into()),
         }
     }
@@ -200,7 +203,7 @@ impl HealthSource for Health {
             sample.gauge("ready", "Whether /readyz answers 200.", self.ready().is_ok().into());
             let short = match self.services() {
                 Ok(services) => services.node.replica.room().short,
-                Err(why) => why.starts_with(DISK_FULL),
+                Err(why) => NodeTrouble::of(&why) == Some(NodeTrouble::DiskFull),
             };
             sample.gauge("disk_short", "Whether the disk has too little room.", short.into());
             let mut state = None;

@@ -16,6 +16,7 @@ use crate::support::env::Runtime;
 use crate::support::env::disk::{Disk, RealDisk};
 use crate::support::log::error;
 use crate::transport::Listener;
+use crate::types::unstable::NodeTrouble;
 use crate::types::{Code, Rejection, advice};
 
 /// How much of a file is shown.
@@ -142,7 +143,7 @@ pub async fn serve(
         return Err(NodeError::Failed(reason));
     }
     error!("quarantined: {reason}");
-    let refusal = Rejection::new(Code::Quarantined, format!("quarantined: {reason}"))
+    let refusal = Rejection::new(Code::Quarantined, NodeTrouble::Quarantined.because(&reason))
         .hint(format!("see {}", mark.runbook()));
     let admin_addr = Listener::local_addr(&listeners.admin);
     announce(Announcement::Quarantined { reason, admin_addr, http_addr, pid: std::process::id() });

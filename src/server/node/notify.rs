@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::ready::Announcement;
 use crate::support::env::Watch;
 use crate::support::log::warn;
+use crate::types::unstable::NodeTrouble;
 
 /// How long a new node that is listening waits for membership before it reports readiness anyway.
 /// A refusal comes sooner, so that a wrong token fails the start.
@@ -44,7 +45,7 @@ impl Notifier {
             }
             Announcement::DiskFull { reason, .. } => self.ready(&format!("disk full: {reason}")),
             Announcement::Quarantined { reason, .. } => {
-                self.ready(&format!("quarantined: {reason}"))
+                self.ready(&NodeTrouble::Quarantined.because(reason))
             }
             Announcement::Cleared { .. } => self.ready("joining again after a quarantine"),
             Announcement::Removed { .. } => send(&message("STOPPING", "removed from its cluster")),

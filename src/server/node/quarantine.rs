@@ -24,6 +24,7 @@ use crate::support::env::Runtime;
 use crate::support::log::{error, warn};
 use crate::support::planted::{Bug, planted};
 use crate::transport::Listener;
+use crate::types::unstable::NodeTrouble;
 use crate::types::{Code, NodeId, Rejection};
 
 /// How long the node waits for its event in `@system` before it exits or has itself removed.
@@ -61,7 +62,7 @@ pub async fn serve(
         http_addr: http_addr.to_string(),
         pid: std::process::id(),
     });
-    let refusal = Rejection::new(Code::Quarantined, format!("quarantined: {reason}"))
+    let refusal = Rejection::new(Code::Quarantined, NodeTrouble::Quarantined.because(reason))
         .hint("use another node; see 'Quarantine' in docs/operate/damage.md");
     let peer_addr = listeners.member(&context.settings, NodeId(0)).peer_addr;
     let serving = context.serve_unavailable(listeners, refusal, identity);

@@ -22,7 +22,7 @@ use crate::client::search::Search;
 use crate::client::tls_failures::{Attempt, TlsFailures};
 use crate::runtime::TokioRuntime;
 use crate::transport::{Net, Network, dial_each};
-use crate::types::{Code, Rejection, advice, limits};
+use crate::types::{Cause, Code, Rejection, advice, limits};
 use crate::wire::admin::{AdminServiceRequest, AdminServiceResponse, Kind, mismatched_response};
 use crate::wire::{Hello, Service, Welcome};
 
@@ -417,9 +417,9 @@ impl<N: Net> AdminClient<N> {
     }
 }
 
-/// Whether the leader's index of keys is being built. No other refusal with that code has a number.
+/// Whether the leader's index of keys is being built.
 fn lacks_index(rejection: &Rejection) -> bool {
-    rejection.code == Code::Overloaded && rejection.expected.is_some()
+    matches!(rejection.cause(), Some(Cause::IndexBuilding { .. }))
 }
 
 /// The context of one attempt. tarpc panics on a deadline that is years away.

@@ -173,6 +173,7 @@ impl Conversation {
             ServerMessage::Gap(gap) => self.gap(gap),
             ServerMessage::Goodbye(goodbye) => {
                 self.leave = Some(goodbye.reason.to_string());
+                self.loss_cause = goodbye.reason.cause().cloned();
                 Ok(())
             }
             ServerMessage::Pong(crate::wire::Pong::RECEIVING) => {

@@ -53,7 +53,9 @@ pub use link::{Dial, Step};
 pub use settling::{Settlements, Settling, Verdict};
 
 use super::{ConnectionEvent, DeliveryToken, Options, PublishOptions, SubscribeOptions};
-use crate::types::{ClusterId, Code, ConsumerIdentity, LaneId, Name, Opener, Rejection, Seq};
+use crate::types::{
+    Cause, ClusterId, Code, ConsumerIdentity, LaneId, Name, Opener, Rejection, Seq,
+};
 use crate::wire::{Claim, ClientMessage, Nack, Welcome};
 use lanes::Lanes;
 use link::Link;
@@ -120,6 +122,8 @@ pub struct Conversation {
     last_lane: Key,
     /// The reason to drop the current connection, if any.
     leave: Option<String>,
+    /// The cause with which the server has refused or closed the connection.
+    loss_cause: Option<Cause>,
     /// The reason why the previous connection was lost.
     last_loss: String,
     /// The last refusal at a limit on connections, since the previous connection.
@@ -161,6 +165,7 @@ impl Conversation {
             last_nonce: 0,
             last_lane: Key(0),
             leave: None,
+            loss_cause: None,
             last_loss: String::new(),
             limit_refusal: None,
         }
@@ -396,11 +401,14 @@ impl Conversation {
         if rejection.code == Code::NoLeader && self.link.elsewhere(now) {
             return;
         }
+        let is_final = self.link.is_final(&rejection);
+        self.loss_cause = rejection.cause().cloned();
+        self.disconnected(rejection.to_string(), now);
         if rejection.code == Code::Overloaded {
+            // A missed deadline names this refusal first, and need not repeat it as the last problem.
+            self.last_loss.clear();
             self.limit_refusal = Some(rejection.clone());
         }
-        let is_final = self.link.is_final(&rejection);
-        self.disconnected(rejection.to_string(), now);
         if is_final {
             self.end(rejection);
         }
@@ -408,6 +416,7 @@ impl Conversation {
 
     /// Handles a lost connection or a failed attempt to connect.
     pub fn disconnected(&mut self, reason: String, now: Duration) {
+        let cause = self.loss_cause.take();
         self.asked.clear();
         self.ready.clear();
         self.claims.clear();
@@ -428,7 +437,7 @@ impl Conversation {
         self.news.append(&mut self.leaving);
         if let Some(retry_in) = self.link.lost(now) {
             self.last_loss.clone_from(&reason);
-            self.event(ConnectionEvent::Reconnecting { reason, retry_in });
+            self.event(ConnectionEvent::Reconnecting { reason, cause, retry_in });
         }
         self.sweep();
     }
@@ -538,7 +547,7 @@ impl Conversation {
                 "check the addresses, and the cluster's status",
             ),
         };
-        if !self.last_loss.is_empty() && !self.last_loss.starts_with(&message) {
+        if !self.last_loss.is_empty() {
             message = format!("{message}; the last problem was: {}", self.last_loss);
         }
         Rejection::new(Code::NoLeader, message).hint(hint)

@@ -158,7 +158,7 @@ async fn create(admin: &Admin, target: &Target, qos: QosSpec) -> Result<(), Admi
 
 /// A quota refuses with the same code, and then something is certainly missing.
 fn lacks_right(rejection: &Rejection) -> bool {
-    rejection.code == Code::NotAllowed && !rejection.message.starts_with("quota '")
+    rejection.code == Code::NotAllowed && rejection.quota().is_none()
 }
 
 fn is_in_effect(values: &QosValues, name: &str, text: &str) -> bool {

@@ -71,8 +71,6 @@ pub struct ConnectionReport {
 impl ConnectionReport {
     /// The most lanes, and the most consumers, that a report lists. Its counts cover all of them.
     pub const LISTED_MAX: usize = 32;
-    /// The message that a data client gets when `close_connection` closes its connection.
-    pub const CLOSED_BY_OPERATOR: &str = "an operator closed this connection";
 }
 
 /// A lane that a connection has open.

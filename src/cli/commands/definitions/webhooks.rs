@@ -12,7 +12,7 @@ use super::read::gather;
 use crate::client::AdminError;
 use crate::server::access::new_webhook_secret;
 use crate::support::connect::Admin;
-use crate::types::{Code, Rejection, Right, Start, Subscription};
+use crate::types::{Cause, Code, Rejection, Right, Start, Subscription};
 use crate::wire::admin::{ProxySpec, QosSpec, WebhookSpec};
 
 /// Marks the webhooks of the cluster that only look like those of the file.
@@ -61,7 +61,7 @@ pub async fn find_forbidden<'a>(
         }
     }
     let mut refusals = gather(probes.into_values().collect()).await?.into_iter().flatten();
-    Ok(refusals.find(|(_, why)| why.code == Code::NotAllowed && why.hint.contains("webhook_allow")))
+    Ok(refusals.find(|(_, why)| matches!(why.cause(), Some(Cause::WebhookNotAllowed { .. }))))
 }
 
 /// Asks for a webhook that exists already, which creates and changes nothing, and returns any refusal.

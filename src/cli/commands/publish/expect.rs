@@ -67,8 +67,7 @@ fn only_event(supply: Supply) -> Result<EventBytes, Failure> {
 }
 
 fn report_failure(format: Format, error: TransactionError) -> Exit {
-    let mut failure = Failure::from(error.rejection);
-    failure.message = failure.message.trim_start_matches("publish[0]: ").into();
+    let mut failure = Failure::from(error.rejection.without_item());
     if error.is_unknown {
         failure.exit = Exit::Unknown;
         failure.message =

@@ -9,14 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::append::{check_ordinary, default_supply};
-use crate::machine::rejections::{channel_full, unknown_channel, unknown_proxy};
+use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{
     Channel, EVENT_PREFIX_BYTES, Machine, Proxy, RecordedOutcome, Reply, SettlePart, Tally,
     Transact, TransactionCommitted, TransactionRefused, TransactionResult,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Code, LaneQos, Outcome, PayloadKey, Placement, ProxyId, Rejection, Seq, SeqRanges,
+    Cause, ChannelId, Code, LaneQos, Outcome, PayloadKey, Placement, ProxyId, Rejection, Seq,
+    SeqRanges,
 };
 
 crate::machine::commands! { |machine, place|
@@ -244,9 +245,10 @@ impl Machine {
 
     /// Corrects the refusal by a full channel that has taken `own` events of the transaction.
     fn with_own_events(&self, mut refusal: Rejection, channel: ChannelId, own: u64) -> Rejection {
-        let full =
-            self.channel(channel).filter(|channel| own > 0 && refusal == channel_full(channel));
-        let Some(channel) = full else { return refusal };
+        let is_full = matches!(refusal.cause(), Some(Cause::QueueFull { .. }));
+        let Some(channel) = self.channel(channel).filter(|_| own > 0 && is_full) else {
+            return refusal;
+        };
         refusal.message.push_str(&format!(", counting {own} of this transaction's events"));
         if channel.queued().events > own {
             return refusal;

@@ -11,7 +11,7 @@ use crate::machine::{
     USERS_MAX,
 };
 use crate::types::{
-    ChannelSet, Code, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User, advice,
+    Cause, ChannelSet, Code, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User, advice,
 };
 
 crate::machine::commands! { |machine, place|
@@ -188,11 +188,7 @@ fn check_rights(name: &Name, rights: &Rights) -> Result<(), Rejection> {
 }
 
 fn user_exists(name: &Name) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("user '{name}' already exists")).hint(format!(
-        "{} changes its rights, and {} its token",
-        advice!(user_set, name),
-        advice!(user_rotate, name)
-    ))
+    Cause::UserExists { name: name.clone() }.rejection()
 }
 
 /// The protocol version that a user with these rights needs.

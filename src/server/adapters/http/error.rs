@@ -7,7 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::client::{AdminError, TransactionError};
-use crate::types::{Code, Rejection, advice};
+use crate::types::{Cause, Code, Rejection, advice};
 
 /// The answer to a request that has waited in vain for the leader.
 pub(super) fn no_leader() -> Rejection {
@@ -24,7 +24,7 @@ pub(super) fn no_leader() -> Rejection {
 pub struct ApiError {
     #[serde(skip)]
     pub status: StatusCode,
-    /// A stable name of the cause, such as `unknown_channel`.
+    /// A stable name of the reason, such as `unknown_channel`.
     pub code: &'static str,
     /// What went wrong.
     pub message: String,
@@ -36,6 +36,9 @@ pub struct ApiError {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub version: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub cause: Option<Box<Cause>>,
 }
 
 /// The body of every answer with an error status.
@@ -54,6 +57,7 @@ impl ApiError {
             hint: String::new(),
             retryable,
             version: None,
+            cause: None,
         }
     }
 
@@ -78,7 +82,13 @@ impl ApiError {
 
     /// The same error under another status.
     pub fn status(self, status: StatusCode) -> ApiError {
-        ApiError::new(status, self.code, self.message).hint(self.hint)
+        let error = ApiError::new(status, self.code, self.message).hint(self.hint);
+        ApiError { cause: self.cause, ..error }
+    }
+
+    /// The same error under another status and code.
+    pub fn recoded(self, status: StatusCode, code: &'static str) -> ApiError {
+        ApiError { code, ..self.status(status) }
     }
 }
 
@@ -128,11 +138,12 @@ fn status_of(code: Code) -> StatusCode {
 }
 
 impl From<Rejection> for ApiError {
-    fn from(Rejection { code, message, hint, expected }: Rejection) -> ApiError {
-        let is_building_index = code == Code::Overloaded && expected.is_some();
-        let status =
-            if is_building_index { StatusCode::SERVICE_UNAVAILABLE } else { status_of(code) };
-        ApiError::new(status, code.as_str(), message).hint(hint)
+    fn from(Rejection { code, message, hint, cause, .. }: Rejection) -> ApiError {
+        let status = match cause.as_deref() {
+            Some(Cause::IndexBuilding { .. }) => StatusCode::SERVICE_UNAVAILABLE,
+            _ => status_of(code),
+        };
+        ApiError { cause, ..ApiError::new(status, code.as_str(), message).hint(hint) }
     }
 }
 

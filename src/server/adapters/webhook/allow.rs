@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use super::address::{is_public, is_unicast};
-use crate::types::{Code, Rejection};
+use crate::types::{Cause, Rejection};
 
 /// The name that stands for the loopback addresses, and is never looked up.
 const LOCALHOST: &str = "localhost";
@@ -75,7 +75,7 @@ impl AllowList {
                     "{host} resolves to {ip}, and a name in webhook_allow allows only public \
                      addresses"
                 );
-                Err(refusal(message, &ip.to_string()))
+                Err(refusal(&message, &ip.to_string()))
             }
             (true, _) => Err(self.unlisted(host, port)),
         }
@@ -101,7 +101,7 @@ impl AllowList {
             true => format!("webhook_allow is empty, so {host} is not called"),
             false => format!("port {port} of {host} is not in webhook_allow"),
         };
-        refusal(message, host)
+        refusal(&message, host)
     }
 
     fn for_port(&self, port: u16) -> impl Iterator<Item = &Hosts> {
@@ -110,10 +110,8 @@ impl AllowList {
     }
 }
 
-fn refusal(message: String, missing: &str) -> Rejection {
-    Rejection::new(Code::NotAllowed, message).hint(format!(
-        "add \"{missing}\" to the setting webhook_allow of every node, and send each SIGHUP"
-    ))
+fn refusal(message: &str, missing: &str) -> Rejection {
+    Cause::WebhookNotAllowed { host: missing.into() }.rejection_with(message)
 }
 
 /// The addresses of a host that needs no lookup.

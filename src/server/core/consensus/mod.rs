@@ -61,7 +61,6 @@ pub use disk::space::DiskSpace;
 pub(crate) use divergence::KeyEntry;
 pub(crate) use election::participation::Participation;
 pub(crate) use election::preparation::Prepare;
-pub(crate) use election::stall::Stall;
 pub(crate) use election::timeouts::Cause;
 pub use error::{MembershipError, ProposeError, StartError};
 #[cfg(test)]

@@ -153,11 +153,11 @@ impl Outbox {
                 answer.accepted = committed.accepted;
                 answer.repeated = committed.repeated;
             }
-            Err(TransactionRefused { at, mut rejection }) => {
-                if let Some(item) = at {
-                    rejection.message = format!("{item}: {}", rejection.message);
-                }
-                answer.refused = Some(rejection);
+            Err(TransactionRefused { at, rejection }) => {
+                answer.refused = Some(match at {
+                    Some(item) => rejection.about_item(item),
+                    None => rejection,
+                });
                 answer.at = at;
             }
         }

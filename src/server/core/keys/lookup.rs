@@ -8,7 +8,7 @@ use crate::core::machine::{Channel, KeyedEvents, Machine, PageRecords, Slot};
 use crate::core::storage::key_index::Query;
 use crate::support::env::Runtime;
 use crate::types::unstable::read_key;
-use crate::types::{ChannelId, Code, OrderKey, Payload, Rejection, Seq, advice, limits};
+use crate::types::{Cause, ChannelId, Code, OrderKey, Payload, Rejection, Seq, advice, limits};
 
 /// How long a lookup waits for an index that is behind.
 const BUILD_WAIT: Duration = Duration::from_secs(2);
@@ -291,9 +291,6 @@ fn find(machine: &Machine, id: ChannelId) -> Result<&Channel, Rejection> {
     machine.channel(id).ok_or_else(gone)
 }
 
-/// Among the refusals with its code, only this one has a number. The HTTP API gives it the status 503.
 fn not_ready(progress: &str, behind: u64) -> Rejection {
-    let message = format!("the index of keys is being built, and {progress}");
-    let hint = concat!("try again; ", advice!(status), " shows the progress");
-    Rejection { expected: Some(behind), ..Rejection::new(Code::Overloaded, message).hint(hint) }
+    Cause::IndexBuilding { behind }.rejection_with(progress)
 }

@@ -20,8 +20,7 @@ use crate::core::delivery::{Cluster, Connection, Handle, Outbox, SessionKind};
 use crate::core::dispatch::Departure;
 use crate::support::env::{Runtime, Watch};
 use crate::transport::{FrameError, FrameReader, FrameWriter};
-use crate::types::{ClusterId, Code, Rejection, limits};
-use crate::wire::admin::ConnectionReport;
+use crate::types::{Cause, ClusterId, Code, Rejection, limits};
 use crate::wire::{Hello, Service};
 
 /// What all sessions of a node share.
@@ -158,7 +157,7 @@ fn introduce(connection: &Connection, hello: &Hello, caller: Option<&Caller>) {
 async fn leave(connection: Connection, end: &End, outlives_relay: bool) {
     let may_return = match end {
         // An operator closes a connection to free its events.
-        End::Closed(reason) if reason.message == ConnectionReport::CLOSED_BY_OPERATOR => false,
+        End::Closed(reason) if reason.cause() == Some(&Cause::ClosedByOperator) => false,
         End::Closed(reason) => ends_session(reason.code),
         End::PeerGone => outlives_relay,
         End::Broken(_) | End::Stalled => false,

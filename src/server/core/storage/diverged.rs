@@ -6,6 +6,7 @@ use std::path::Path;
 use super::error::StorageError;
 use crate::support::env::disk::{Disk, RealDisk};
 use crate::types::advice;
+use crate::types::unstable::NodeTrouble;
 
 const PATH: &str = "diverged";
 /// The most bytes of evidence that are read.
@@ -31,10 +32,10 @@ pub(super) fn stored_reason(disk: &dyn Disk) -> Option<String> {
 
 /// Tells the operator what has happened and what to do.
 pub(crate) fn reason(evidence: &str) -> String {
-    format!(
-        "this node has diverged from its cluster: {evidence}. A member's disk was probably \
+    NodeTrouble::Diverged.because(format!(
+        "{evidence}. A member's disk was probably \
          reverted, and this directory may hold the only copy of acknowledged events. Save them \
          with {}, then replace this node; see 'Reverted disks' in docs/operate/damage.md",
         advice!(recover_into)
-    )
+    ))
 }

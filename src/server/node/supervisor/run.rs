@@ -18,6 +18,7 @@ use crate::node::{http, names, quarantine};
 use crate::support::log::warn;
 use crate::transport::Listener;
 use crate::types::NodeId;
+use crate::types::unstable::NodeTrouble;
 
 /// How long the last run waits for its remaining tasks to release the data directory.
 const RELEASE_MAX: Duration = Duration::from_secs(10);
@@ -141,7 +142,7 @@ impl Run {
     }
 
     fn report_quarantine(&self, reason: &str) {
-        self.health.set_unavailable(format!("quarantined: {reason}"));
+        self.health.set_unavailable(NodeTrouble::Quarantined.because(reason));
     }
 }
 

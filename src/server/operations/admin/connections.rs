@@ -10,7 +10,7 @@ use super::context::AdminContext;
 use crate::core::access::{ConnectionInfo, Kind};
 use crate::core::delivery::{ConsumerSource, SessionConsumers, SessionId};
 use crate::core::machine::Machine;
-use crate::types::{Code, LaneId, NodeId, Rejection, advice};
+use crate::types::{Cause, Code, LaneId, NodeId, Rejection, advice};
 use crate::wire::admin::{
     AdminServiceClient, ConnectionConsumer, ConnectionLane, ConnectionList, ConnectionReport,
     UnansweredNode,
@@ -102,8 +102,8 @@ impl AdminContext {
         let id = ConnectionId::parse(&id)?;
         let found = self.served_connections().find(|open| self.connection_id(open) == id);
         let report = self.connection_reports(vec![found.ok_or_else(|| id.unknown())?]).await.pop();
-        // With this code the session returns its deliveries without a failed attempt.
-        let reason = Rejection::new(Code::ShuttingDown, ConnectionReport::CLOSED_BY_OPERATOR);
+        // With this cause the session returns its deliveries without a failed attempt.
+        let reason = Cause::ClosedByOperator.rejection();
         let closed = self.access().connections.close(id.number, reason);
         report.filter(|_| closed).ok_or_else(|| id.unknown())
     }

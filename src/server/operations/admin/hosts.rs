@@ -8,7 +8,7 @@ use super::context::{AdminContext, after_change};
 use crate::core::consensus::{Member, ProposeError};
 use crate::core::machine::{Command, unknown_host};
 use crate::operations::hosts::{self, View, Watch};
-use crate::types::{Code, HostLoad, Name, NodeId, Rejection, advice};
+use crate::types::{Cause, Code, HostLoad, Name, NodeId, Rejection};
 use crate::wire::admin::{
     AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, HostEntry, HostList,
     HostReport, HostReported, PoolWeights,
@@ -98,7 +98,9 @@ impl AdminContext {
                 last.keep_pool(weights.clone(), asked);
                 (weights, asked)
             }
-            Err(why) if for_node || why == unknown_pool(pool) => return Err(why),
+            Err(why) if for_node || matches!(why.cause(), Some(Cause::UnknownPool { .. })) => {
+                return Err(why);
+            }
             Err(why) => last.pool(pool).ok_or_else(|| no_weights(pool, why))?,
         };
         drop(last);
@@ -208,8 +210,7 @@ impl AdminContext {
 
 /// The rejection for a pool that no host is in.
 fn unknown_pool(pool: &Name) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("no host is in pool '{pool}'"))
-        .hint(format!("a host joins it with {}", advice!(agent, pool)))
+    Cause::UnknownPool { name: pool.clone() }.rejection()
 }
 
 /// The rejection for a pool of which this node knows nothing, when the leader cannot be asked.

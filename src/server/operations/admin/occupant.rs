@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::client::admin::dial_admin;
 use crate::transport::{Net, Network, TcpNet};
+use crate::types::unstable::NodeTrouble;
 use crate::types::{ClusterId, NodeId};
 use crate::wire::admin::{AdminServiceClient, MemberEntry};
 use crate::wire::{Hello, Service};
@@ -36,7 +37,8 @@ impl Occupant {
         if let Occupant::Node { service, .. } = &self
             && let Ok(Ok(Ok(status))) =
                 timeout(ANSWER_MAX, service.node_status(Context::current())).await
-            && status.state.starts_with("quarantined")
+            && let Some(NodeTrouble::Quarantined | NodeTrouble::Diverged) =
+                NodeTrouble::of(&status.state)
         {
             return Occupant::Absent;
         }

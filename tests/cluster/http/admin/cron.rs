@@ -59,7 +59,7 @@ async fn schedules_are_set_read_paused_and_removed() {
         GET /channels/default/schedules -> 200 {"schedules":[{"name":"a","paused":true}]}
         POST S/a/resume -> 200 {"paused":false,"next":["~Z","~Z","~Z"]}
         DELETE S/a -> 200
-        DELETE S/a -> 404 {"error":{"code":"unknown_schedule"}}
+        DELETE S/a -> 404 {"error":{"code":"unknown_schedule","cause":{"kind":"unknown_schedule","name":"a"}}}
         PUT S/b {"schedule":"@yearly","event":{"data":{"z": 1.50,"secret":1}}} -> 201"#;
     run(&http, &script.replace(" S/", " /channels/default/schedules/")).await;
     let shown = both(&cluster.run(&["cron", "show", "default", "b"]).await);

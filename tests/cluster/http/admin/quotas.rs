@@ -23,7 +23,7 @@ async fn a_quota_refuses_by_name_and_its_team_can_see_it_and_drain() {
         PUT /quotas/shop {"channels":["shop.*"],"max_byte":1} -> 400
         PUT /quotas/shop {"channels":["shop.*"],"max_bytes":1,"max_channels":1,"max_schedules":1} -> 201
         PUT /quotas/slow {"channels":["default"],"max_events_per_s":0} -> 201
-        POST /channels/default/events {} -> 429 {"error":{"code":"overloaded","message":"~quota 'slow'"}}
+        POST /channels/default/events {} -> 429 {"error":{"code":"overloaded","message":"~quota 'slow'","cause":{"kind":"quota","name":"slow","resource":"events_per_s","max":0}}}
         PUT /quotas/slow {"channels":["default"],"max_events_per_s":1} -> 200
     "#;
     run(&http, script).await;
@@ -39,7 +39,7 @@ async fn a_quota_refuses_by_name_and_its_team_can_see_it_and_drain() {
         GET /quotas -> 200 {"quotas":[{"name":"shop","max_bytes":1,"used":{"channels":0}}]}
         DELETE /quotas/shop -> 403
         PUT /channels/shop.a {} -> 201
-        PUT /channels/shop.b {} -> 403 {"error":{"message":"~quota 'shop'"}}
+        PUT /channels/shop.b {} -> 403 {"error":{"message":"~quota 'shop'","cause":{"kind":"quota","name":"shop","resource":"channels","max":1}}}
         PUT /channels/shop.a/proxies/w {} -> 201
         PUT /channels/shop.a/schedules/a {"schedule":"0 0 9 1 1 * 2200"} -> 201
         PUT /channels/shop.a/schedules/b {"schedule":"0 0 9 1 1 * 2200"} -> 403
@@ -62,7 +62,7 @@ async fn a_rate_refuses_a_transaction_and_holds_back_a_schedule() {
     let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
     let script = r#"
         PUT /quotas/q {"channels":["default"],"max_events_per_s":0} -> 201
-        POST /transactions {"id":"1","publish":[{"channel":"default","event":{"specversion":"1.0","id":"1","source":"s","type":"t"}}]} -> 429 {"error":{"message":"~quota 'q'"}}
+        POST /transactions {"id":"1","publish":[{"channel":"default","event":{"specversion":"1.0","id":"1","source":"s","type":"t"}}]} -> 429 {"error":{"message":"~quota 'q'","cause":{"kind":"quota","name":"q"}}}
         PUT /channels/default/schedules/a {"schedule":"* * * * * *"} -> 201
         POST /channels/default/schedules/a/run -> 429 {"error":{"message":"~quota 'q'"}}
     "#;

@@ -20,7 +20,7 @@ fn name(channel: &Name, consumer: Option<&Name>, mut rejection: Rejection) -> Re
         Code::UnknownChannel | Code::UnknownLane | Code::LaneFenced | Code::Suspended => None,
         _ => return rejection,
     };
-    if !rejection.message.contains(&format!("channel '{channel}'")) {
+    if !rejection.names_channel(channel) {
         let consumer = consumer.map(|name| format!("consumer '{name}' of ")).unwrap_or_default();
         rejection.message = format!("{consumer}channel '{channel}': {}", rejection.message);
     }

@@ -15,8 +15,7 @@ use crate::adapters::http::event::CloudEvent;
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
-use crate::core::machine::unknown_schedule;
-use crate::types::{Event, Name};
+use crate::types::{Cause, Event, Name};
 use crate::wire::admin::{Answer, ScheduleList, ScheduleReport, ScheduleSpec};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -88,7 +87,7 @@ async fn list_schedules(caller: Caller, Path(channel): Path<Name>) -> Reply {
 #[utoipa::path(get, path = "/v1/channels/{channel}/schedules/{schedule}", tag = "schedules",
     responses((status = 200, description = "The schedule.", body = Answer<ScheduleWithEvent>)))]
 async fn get_schedule(caller: Caller, Path((channel, name)): Path<(Name, Name)>) -> Reply {
-    let (head, mut report) = split(found(&name, caller.admin().schedule(&channel, &name).await)?);
+    let (head, mut report) = split(found(caller.admin().schedule(&channel, &name).await)?);
     let event = report.cloud_event.take().and_then(|json| RawValue::from_string(json).ok());
     ok(&with(&head, ScheduleWithEvent { report, event }))
 }
@@ -122,7 +121,7 @@ async fn remove_schedule(
     Path((channel, name)): Path<(Name, Name)>,
     _: NoOptions,
 ) -> Reply {
-    ok(&found(&name, caller.admin().remove_schedule(&channel, &name).await)?)
+    ok(&found(caller.admin().remove_schedule(&channel, &name).await)?)
 }
 
 /// Pause a schedule
@@ -133,7 +132,7 @@ async fn pause_schedule(
     Path((channel, name)): Path<(Name, Name)>,
     _: NoOptions,
 ) -> Reply {
-    ok(&found(&name, caller.admin().pause_schedule(&channel, &name, true).await)?)
+    ok(&found(caller.admin().pause_schedule(&channel, &name, true).await)?)
 }
 
 /// Resume a schedule with its next time from now
@@ -144,7 +143,7 @@ async fn resume_schedule(
     Path((channel, name)): Path<(Name, Name)>,
     _: NoOptions,
 ) -> Reply {
-    ok(&found(&name, caller.admin().pause_schedule(&channel, &name, false).await)?)
+    ok(&found(caller.admin().pause_schedule(&channel, &name, false).await)?)
 }
 
 /// Publish a schedule's event now
@@ -158,15 +157,15 @@ async fn run_schedule(
     Path((channel, name)): Path<(Name, Name)>,
     _: NoOptions,
 ) -> Reply {
-    ok(&found(&name, caller.admin().run_schedule(&channel, &name).await)?)
+    ok(&found(caller.admin().run_schedule(&channel, &name).await)?)
 }
 
 /// Gives 404 to a missing schedule, for which the cluster has no code.
-fn found<T>(name: &Name, outcome: Result<T, AdminError>) -> Result<T, ApiError> {
-    outcome.map_err(|error| match error {
-        AdminError::Refused(why) if why == unknown_schedule(name) => {
-            ApiError::new(StatusCode::NOT_FOUND, "unknown_schedule", why.message).hint(why.hint)
+fn found<T>(outcome: Result<T, AdminError>) -> Result<T, ApiError> {
+    outcome.map_err(ApiError::from).map_err(|error| match error.cause.as_deref() {
+        Some(Cause::UnknownSchedule { .. }) => {
+            error.recoded(StatusCode::NOT_FOUND, "unknown_schedule")
         }
-        other => other.into(),
+        _ => error,
     })
 }

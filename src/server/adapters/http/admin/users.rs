@@ -17,7 +17,7 @@ use crate::client::AdminError;
 use crate::client::admin::IssuedToken;
 use crate::core::machine::unknown_user;
 use crate::support::actions;
-use crate::types::{ChannelSet, Code, ConsumeSet, Name, ProxySet, Rights, UserRole};
+use crate::types::{Cause, ChannelSet, Code, ConsumeSet, Name, ProxySet, Rights, UserRole};
 use crate::wire::admin::{
     AccessKeyList, AccessKeyReport, Answer, CallerReport, ConnectionList, ConnectionReport,
     UserChange, UserList, UserReport,
@@ -58,21 +58,17 @@ async fn list_users(caller: Caller) -> Reply {
 async fn get_user(caller: Caller, Path(name): Path<Name>) -> Reply {
     let (head, list) = split(caller.admin().users().await?);
     let user = list.users.into_iter().find(|user| user.name == name);
-    ok(&with(&head, user.ok_or_else(|| refusal(&name, AdminError::Refused(unknown_user(&name))))?))
+    ok(&with(&head, user.ok_or_else(|| refusal(AdminError::Refused(unknown_user(&name))))?))
 }
 
 /// The cluster has no codes of their own for a user that is missing or exists.
-fn refusal(name: &Name, error: AdminError) -> ApiError {
-    let says = |text| matches!(&error, AdminError::Refused(rejection) if rejection.message == text);
-    let exists = format!("user '{name}' already exists");
-    let (status, code) = match (says(unknown_user(name).message), says(exists)) {
-        (true, _) => (StatusCode::NOT_FOUND, "unknown_user"),
-        (_, true) => (StatusCode::CONFLICT, "user_exists"),
-        _ => return error.into(),
-    };
-    let mut error = ApiError::from(error).status(status);
-    error.code = code;
-    error
+fn refusal(error: AdminError) -> ApiError {
+    let error = ApiError::from(error);
+    match error.cause.as_deref() {
+        Some(Cause::UnknownUser { .. }) => error.recoded(StatusCode::NOT_FOUND, "unknown_user"),
+        Some(Cause::UserExists { .. }) => error.recoded(StatusCode::CONFLICT, "user_exists"),
+        _ => error,
+    }
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -114,7 +110,7 @@ fn issued(
         AdminError::Unknown { .. } => ApiError::from(error).hint(format!(
             "if the user exists, POST /v1/users/{name}/rotate gives it a token that you know"
         )),
-        error => refusal(name, error),
+        error => refusal(error),
     })?;
     let (head, user) = split(user);
     let mut warnings = Warnings::default();
@@ -220,7 +216,7 @@ async fn change_user(
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }
-    ok(&outlook.added_to(result.await.map_err(|error| refusal(&name, error))?))
+    ok(&outlook.added_to(result.await.map_err(refusal)?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -253,14 +249,14 @@ async fn remove_user(caller: Caller, Path(name): Path<Name>, options: RemovalOpt
     if is_dry_run(options) {
         return outlook.dry_run();
     }
-    ok(&outlook.added_to(result.await.map_err(|error| refusal(&name, error))?))
+    ok(&outlook.added_to(result.await.map_err(refusal)?))
 }
 
 /// List a user's access keys for Amazon SQS
 #[utoipa::path(get, path = "/v1/users/{user}/keys", tag = "users",
     responses((status = 200, description = "The keys, without secrets.", body = Answer<AccessKeyList>)))]
 async fn list_access_keys(caller: Caller, Path(name): Path<Name>) -> Reply {
-    ok(&caller.admin().access_keys(Some(name.clone())).await.map_err(|why| refusal(&name, why))?)
+    ok(&caller.admin().access_keys(Some(name.clone())).await.map_err(refusal)?)
 }
 
 /// A new access key.
@@ -276,7 +272,7 @@ struct KeyWithSecret {
 #[utoipa::path(post, path = "/v1/users/{user}/keys", tag = "users",
     responses((status = 201, description = "The key and its secret.", body = Answer<KeyWithSecret>)))]
 async fn add_access_key(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
-    let added = caller.admin().add_access_key(&name).await.map_err(|why| refusal(&name, why))?;
+    let added = caller.admin().add_access_key(&name).await.map_err(refusal)?;
     let (secret_access_key, (head, key)) = (added.0.secret_access_key, split(added.1));
     uncached(made(true, &with(&head, KeyWithSecret { key, secret_access_key })))
 }

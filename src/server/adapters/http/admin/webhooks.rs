@@ -14,7 +14,7 @@ use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::core::access::new_webhook_secret;
-use crate::types::{Name, Rejection, WebhookMode, WebhookSecret, WebhookUrl};
+use crate::types::{Cause, Name, Rejection, WebhookMode, WebhookSecret, WebhookUrl};
 use crate::wire::admin::{Answer, WebhookChange, WebhookList, WebhookReport, WebhookSpec};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -96,8 +96,10 @@ async fn get_webhook(caller: Caller, Path((channel, proxy)): Path<(Name, Name)>)
 
 fn unknown_webhook(channel: &Name, proxy: &Name) -> ApiError {
     let message = format!("channel '{channel}' has no proxy '{proxy}' with a webhook");
-    ApiError::new(StatusCode::NOT_FOUND, "unknown_webhook", message)
-        .hint(format!("/v1/channels/{channel}/webhooks lists them"))
+    let hint = format!("/v1/channels/{channel}/webhooks lists them");
+    let why =
+        Rejection { message, hint, ..Cause::UnknownWebhook { name: proxy.clone() }.rejection() };
+    ApiError::from(why).recoded(StatusCode::NOT_FOUND, "unknown_webhook")
 }
 
 /// A webhook after a change.
@@ -142,7 +144,9 @@ async fn remove_webhook(
     _: NoOptions,
 ) -> Reply {
     match caller.admin().remove_webhook(&channel, &proxy).await {
-        Err(AdminError::Refused(why)) if why == crate::core::machine::no_webhook(&proxy) => {
+        Err(AdminError::Refused(why))
+            if matches!(why.cause(), Some(Cause::UnknownWebhook { .. })) =>
+        {
             Err(unknown_webhook(&channel, &proxy))
         }
         outcome => ok(&outcome?),

@@ -212,14 +212,15 @@ fn summary(errors: &[ApiError], count: usize) -> Option<ApiError> {
     if unknown.is_some() || errors.len() == count {
         return unknown.or(errors.first()).cloned();
     }
-    let cause = errors.iter().find(|error| error.retryable).or(errors.first())?;
-    let (status, hint) = match cause.retryable {
+    let worst = errors.iter().find(|error| error.retryable).or(errors.first())?;
+    let (status, hint) = match worst.retryable {
         true => (StatusCode::GATEWAY_TIMEOUT, REPEAT),
         false => (StatusCode::CONFLICT, "`results` says what became of each event"),
     };
     let accepted = count - errors.len();
-    let message = format!("only {accepted} of {count} events were accepted: {}", cause.message);
-    Some(ApiError::new(status, "partly_accepted", message).hint(hint))
+    let message = format!("only {accepted} of {count} events were accepted: {}", worst.message);
+    let error = ApiError::new(status, "partly_accepted", message).hint(hint);
+    Some(ApiError { cause: worst.cause.clone(), ..error })
 }
 
 #[cfg(test)]

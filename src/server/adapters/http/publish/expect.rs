@@ -35,8 +35,7 @@ pub async fn publish(
         .deadline(limits::WAIT_MAX);
     let mut committed =
         caller.account().client().await?.transact(&transaction).await.map_err(|mut error| {
-            let message = &mut error.rejection.message;
-            *message = message.trim_start_matches("publish[0]: ").into();
+            error.rejection = error.rejection.without_item();
             ApiError::from(error)
         })?;
     for placement in &mut committed.accepted {

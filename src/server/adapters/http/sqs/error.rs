@@ -9,7 +9,7 @@ use serde_json::json;
 use super::Result;
 use crate::adapters::http::ApiError;
 use crate::client::AdminError;
-use crate::types::{Code, Rejection};
+use crate::types::{Cause, Rejection};
 
 pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 /// Has the code of the query protocol, which the SDKs report.
@@ -109,16 +109,11 @@ pub fn in_range(name: &str, value: Option<i64>, least: u64, most: u64) -> Result
     value.map(check).transpose()
 }
 
-/// Whether a quota has refused the request. An [`ApiError`] keeps the message of its rejection.
-fn is_from_quota(message: &str) -> bool {
-    Rejection::new(Code::NotAllowed, message).quota().is_some()
-}
-
 impl From<ApiError> for Error {
-    fn from(ApiError { status, code, message, hint, .. }: ApiError) -> Error {
+    fn from(ApiError { status, code, message, hint, cause, .. }: ApiError) -> Error {
         let kind = match (status.as_u16(), code) {
             (404, _) => return no_queue(),
-            (403, _) if is_from_quota(&message) => Kind::OverLimit,
+            (403, _) if matches!(cause.as_deref(), Some(Cause::Quota { .. })) => Kind::OverLimit,
             (401 | 403, _) => Kind::AccessDenied,
             (408 | 503, _) => Kind::Unavailable,
             (429, _) => Kind::Throttled,

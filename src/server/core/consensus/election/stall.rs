@@ -20,6 +20,7 @@ use crate::support::env::disk::Disk;
 use crate::support::log::{debug, info, warn};
 use crate::support::planted::{Bug, planted};
 use crate::types::NodeId;
+use crate::types::unstable::NodeTrouble;
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
@@ -46,11 +47,6 @@ pub(crate) enum Work {
     Receive,
 }
 
-impl Stall {
-    /// How the state of a stalled node begins.
-    pub const PREFIX: &str = "stalled: ";
-}
-
 impl fmt::Display for Stall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match self.work {
@@ -58,7 +54,7 @@ impl fmt::Display for Stall {
             Work::Commit => "this leader has committed nothing",
             Work::Receive => "the leader's heartbeats arrive, but its entries have not",
         };
-        write!(f, "{}{what} for {} s", Stall::PREFIX, self.time.as_secs())
+        f.write_str(&NodeTrouble::Stalled.because(format!("{what} for {} s", self.time.as_secs())))
     }
 }
 
