@@ -5,11 +5,11 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use aqueduct::node::config;
-use aqueduct::transport::FrameReader;
-use aqueduct::types::limits;
 use aqueduct::unstable::machine::{Batch, Machine};
-use aqueduct::wire::{ClientMessage, EventsBlock, Greeting, Hello, ServerMessage};
+use aqueduct::unstable::node::config;
+use aqueduct::unstable::transport::FrameReader;
+use aqueduct::unstable::types::limits;
+use aqueduct::unstable::wire::{ClientMessage, EventsBlock, Greeting, Hello, ServerMessage};
 use bytes::Bytes;
 use proptest::prelude::*;
 

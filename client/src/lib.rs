@@ -14,12 +14,11 @@ pub mod runtime;
 #[cfg(feature = "tls")]
 mod text;
 pub mod transport;
+pub mod types;
 #[doc(hidden)]
 pub mod unstable;
 pub mod wire;
 
-#[doc(inline)]
-pub use aqueduct_types as types;
 #[doc(hidden)]
 pub use aqueduct_types::debug_without_token;
 #[doc(inline)]

@@ -1,5 +1,10 @@
-//! What the server shares with this package. It may change in any release.
+//! What the other crates of Aqueduct and the tests use of this one. It may change in any release.
 
+pub use aqueduct_types as types;
+pub use aqueduct_types::unstable::*;
+
+#[cfg(feature = "admin")]
+pub use crate::client::admin::dial::{DialError, dial_admin};
 pub use crate::client::greet::greet;
 pub use crate::client::members::{KnownMembers, LearnedServer};
 pub use crate::client::search::Search;
@@ -9,9 +14,20 @@ pub use crate::transport::network::destination;
 pub use crate::transport::resolve::{STAGGER, dial_each};
 pub use crate::transport::resolver::{LOOKUPS_MAX, Resolver, await_name, cause_of_silence};
 pub use crate::transport::splice::splice_with_last;
-pub use crate::types::unstable::*;
 #[cfg(feature = "admin")]
 pub use crate::wire::admin::server::{RequestHandler, mismatched_response, serve_requests};
+
+pub mod handshake {
+    pub use crate::client::handshake::*;
+}
+
+pub mod transport {
+    pub use crate::transport::all::*;
+}
+
+pub mod wire {
+    pub use crate::wire::all::*;
+}
 
 #[cfg(feature = "quic")]
 pub mod quic {

@@ -36,7 +36,8 @@ use std::ffi::OsString;
 use std::num::NonZero;
 use std::process::ExitCode;
 
-use aqueduct_client::{client, transport, types, wire};
+use aqueduct_client::client;
+use aqueduct_client::unstable::{transport, types, wire};
 use aqueduct_server::{node, unstable as server};
 use clap::FromArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};

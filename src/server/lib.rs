@@ -11,4 +11,5 @@ mod support;
 #[doc(hidden)]
 pub mod unstable;
 
-use aqueduct_client::{client, transport, types, wire};
+use aqueduct_client::client;
+use aqueduct_client::unstable::{transport, types, wire};

@@ -63,6 +63,7 @@ pub mod node {
     pub use crate::node::assembly::{BridgeAccess, Node, Options, Unanswered};
     pub use crate::node::health::{DISK_FULL, DISK_SHORT};
     pub use crate::node::listeners::LISTENERS;
+    pub use crate::node::{HANDSHAKE_TIME_MAX, HANDSHAKES_MAX, config};
 
     pub mod notify {
         pub use crate::node::notify::*;

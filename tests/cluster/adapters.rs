@@ -6,8 +6,8 @@ mod switching;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
-use aqueduct::types::limits::SESSION_STALL_MS;
 use aqueduct::unstable::cli::local::LocalCluster;
+use aqueduct::unstable::types::limits::SESSION_STALL_MS;
 use serde_json::{Value, json};
 use tokio::process::Command;
 

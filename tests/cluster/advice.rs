@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use aqueduct::types::unstable::{ADVICE, Advice};
+use aqueduct::unstable::types::unstable::{ADVICE, Advice};
 use futures::StreamExt;
 use serde_json::{Value, json};
 use tokio::process::Command;

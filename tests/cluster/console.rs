@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use aqueduct::client::{AdminClient, AdminOptions};
-use aqueduct::types::{Name, Qos, limits};
+use aqueduct::unstable::types::{Name, Qos, limits};
 use futures::StreamExt;
 use serde_json::{Value, json};
 use tokio::process::Command;

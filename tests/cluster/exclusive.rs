@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aqueduct::client::{Client, DeliveryToken, Options, SubscribeOptions, Subscriber, Verdict};
-use aqueduct::types::limits::SESSION_STALL_MS;
 use aqueduct::types::{Code, Lease, Name, Qos, QosKey, Start, Tenure};
+use aqueduct::unstable::types::limits::SESSION_STALL_MS;
 use serde_json::{Value, json};
 
 use crate::support::{Cluster, SOON};

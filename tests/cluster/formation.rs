@@ -13,9 +13,9 @@ mod reverted;
 mod slow_names;
 
 use aqueduct::client::{AdminClient, AdminOptions};
-use aqueduct::transport::{Listener, Net, TcpNet, split};
-use aqueduct::types::{ClusterId, NodeId, limits};
-use aqueduct::wire::{Greeting, PROTOCOL_VERSION, Welcome};
+use aqueduct::unstable::transport::{Listener, Net, TcpNet, split};
+use aqueduct::unstable::types::{ClusterId, NodeId, limits};
+use aqueduct::unstable::wire::{Greeting, PROTOCOL_VERSION, Welcome};
 
 use self::hosts::{Host, three};
 use crate::support::{both, tls_cluster};

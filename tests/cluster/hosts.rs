@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use aqueduct::client::{AdminClient, AdminError, AdminOptions};
-use aqueduct::types::{Code, HOST_DOWN_AFTER_MS, HostLoad};
+use aqueduct::unstable::types::{Code, HOST_DOWN_AFTER_MS, HostLoad};
 use aqueduct::wire::admin::HostReport;
 use rustix::process::Signal;
 use serde_json::{Value, json};

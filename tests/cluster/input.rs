@@ -6,7 +6,7 @@ use std::time::Duration;
 use aqueduct::client::{
     AckRange, Backoff, Client, Options, PublishError, PublishOptions, Source, SubscribeOptions,
 };
-use aqueduct::types::{Code, Event, EventBytes, Name, Start, limits};
+use aqueduct::unstable::types::{Code, Event, EventBytes, Name, Start, limits};
 use base64::prelude::*;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};

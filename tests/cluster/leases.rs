@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use aqueduct::types::limits::CLAIM_WAIT_MS;
+use aqueduct::unstable::types::limits::CLAIM_WAIT_MS;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use aqueduct::client::{AdminClient, AdminOptions, Client, Options, PublishOptions};
-use aqueduct::types::{Name, limits};
+use aqueduct::unstable::types::{Name, limits};
 use futures::{StreamExt, stream};
 use rustix::process::Signal;
 use serde_json::json;

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use aqueduct::client::admin::{DialError, dial_admin};
 use aqueduct::client::{AdminClient, AdminOptions, Client, Options, PublishOptions};
 use aqueduct::transport::TcpNet;
 use aqueduct::types::{BridgeSpec, Code, Event, Name, NodeId, Rejection};
 use aqueduct::unstable::cli::local::{LocalCluster, LocalNode};
-use aqueduct::wire::{Hello, Service};
+use aqueduct::unstable::client::{DialError, dial_admin};
+use aqueduct::unstable::wire::{Hello, Service};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};

@@ -8,8 +8,8 @@ mod principals;
 use std::collections::BTreeSet;
 
 use aqueduct::types::{Code, Rejection};
+use aqueduct::unstable::wire::{ClientMessage, LaneTarget};
 use aqueduct::wire::admin::AdminServiceRequest;
-use aqueduct::wire::{ClientMessage, LaneTarget};
 use serde_json::{Value, json};
 
 use self::messages::Ids;

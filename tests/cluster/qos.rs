@@ -1,9 +1,9 @@
 //! Quality of service as people and scripts meet it: set on a level, inherited below, refused with
 //! what would be allowed, and kept when the leader dies. What it does to deliveries is tested elsewhere.
 
-use aqueduct::transport::{Net, TcpNet, exchange, reunite};
-use aqueduct::types::limits;
-use aqueduct::wire::{Hello, Service};
+use aqueduct::unstable::transport::{Net, TcpNet, exchange, reunite};
+use aqueduct::unstable::types::limits;
+use aqueduct::unstable::wire::{Hello, Service};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use aqueduct::client::{Client, ConnectionEvent, LaneChoice, Options};
-use aqueduct::node::{HANDSHAKE_TIME_MAX, HANDSHAKES_MAX};
 use aqueduct::transport::{Net, Network};
 use aqueduct::types::{Event, Name};
 use aqueduct::unstable::env::TokioRuntime;
+use aqueduct::unstable::node::{HANDSHAKE_TIME_MAX, HANDSHAKES_MAX};
 use aqueduct::unstable::tls::init_certificates;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use aqueduct::client::{AdminClient, AdminError, AdminOptions, Client, ConnectionEvent, Options};
-use aqueduct::transport::{Network, split};
 use aqueduct::types::{ClusterId, Code, NodeId, Rejection};
 use aqueduct::unstable::env::TokioRuntime;
 use aqueduct::unstable::tls::{NodeTls, Port, TlsFiles, TlsMode, init_certificates};
-use aqueduct::wire::{Greeting, PROTOCOL_VERSION, Welcome};
+use aqueduct::unstable::transport::{Network, split};
+use aqueduct::unstable::wire::{Greeting, PROTOCOL_VERSION, Welcome};
 use tokio::net::{TcpListener, TcpSocket};
 
 /// Longer than a test may take, so a client that waits for it fails the test.

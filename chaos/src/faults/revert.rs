@@ -17,7 +17,7 @@ use super::target::Target;
 use super::{FaultContext, FaultState, Inject, damage};
 use crate::history::What;
 use crate::testbed::{NodeInfo, State, Testbed};
-use aqueduct::types::unstable::NodeTrouble;
+use aqueduct::unstable::types::unstable::NodeTrouble;
 
 /// Invariant: the witness is quarantined as diverged, also after a restart, and keeps its log.
 const STAYS_OUT: &str = "diverged-stays-out";

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use aqueduct::types::limits::SCRUB_BYTES_PER_S;
+use aqueduct::unstable::types::limits::SCRUB_BYTES_PER_S;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

@@ -27,7 +27,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-use aqueduct::types::limits;
+use aqueduct::unstable::types::limits;
 
 use super::dates::Dates;
 use super::publishes::{Publish, Publishes};

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use aqueduct::types::limits;
+use aqueduct::unstable::types::limits;
 
 use super::Invariant;
 use crate::history::{EventId, Outcome, Record, What};

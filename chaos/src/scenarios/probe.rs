@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use aqueduct::client::AdminError;
-use aqueduct::types::unstable::NodeTrouble;
 use aqueduct::unstable::storage::BALLAST;
+use aqueduct::unstable::types::unstable::NodeTrouble;
 use aqueduct::wire::admin::{ChannelReport, NodeReport, ProxyReport, Role};
 use parking_lot::Mutex;
 

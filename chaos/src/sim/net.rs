@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::transport::{Listener, Net};
-use aqueduct::types::limits;
+use aqueduct::unstable::types::limits;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 

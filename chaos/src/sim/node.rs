@@ -7,8 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aqueduct::client;
-use aqueduct::transport::{Listener, Net, split};
-use aqueduct::types::{Code, NodeId, Rejection, limits};
 use aqueduct::unstable::consensus::{
     self, ClientRoute, LEADER_WAIT, Pace, Replica, SpaceOptions, StartError, route, serve_peer,
 };
@@ -16,8 +14,10 @@ use aqueduct::unstable::env::Runtime;
 use aqueduct::unstable::env::disk::MemDisk;
 use aqueduct::unstable::node::{self, BridgeAccess, Node};
 use aqueduct::unstable::storage::{self, LogStore, Opened, Owner, WriterMode};
+use aqueduct::unstable::transport::{Listener, Net, split};
+use aqueduct::unstable::types::{Code, NodeId, Rejection, limits};
+use aqueduct::unstable::wire::{ClientOrigin, Greeting, Hello, PROTOCOL_VERSION, Service};
 use aqueduct::unstable::{bridge, delivery};
-use aqueduct::wire::{ClientOrigin, Greeting, Hello, PROTOCOL_VERSION, Service};
 
 use super::env::SimEnv;
 use super::net::SimNet;

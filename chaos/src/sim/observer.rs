@@ -1,9 +1,9 @@
 //! Records node internals that the admin service does not expose: each node's own view, every entry
 //! that it knows to be committed, its state hash, and at the end all stored events.
 
-use aqueduct::types::{Outcome, PayloadKey, ProxyId, SeqRanges};
 use aqueduct::unstable::consensus::Replica;
 use aqueduct::unstable::machine::{Batch, Command, Machine, has_thin_chunks};
+use aqueduct::unstable::types::{Outcome, PayloadKey, ProxyId, SeqRanges};
 use bytes::Bytes;
 
 use super::cluster::{Cluster, Slot};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use aqueduct::types::{ChannelId, limits};
 use aqueduct::unstable::consensus::Replica;
 use aqueduct::unstable::machine::{Batch, Command, Machine, Reply};
+use aqueduct::unstable::types::{ChannelId, limits};
 
 use super::cluster::{Cluster, until};
 use super::env::SimEnv;

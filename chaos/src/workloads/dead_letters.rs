@@ -1,7 +1,7 @@
 //! Reads a dead-letter channel and records which events it contains.
 
 use aqueduct::client::{Client, SubscribeOptions};
-use aqueduct::types::{Rejection, Start, limits};
+use aqueduct::unstable::types::{Rejection, Start, limits};
 
 use super::supplier::valid;
 use crate::history::{ChannelView, Recorder, What};

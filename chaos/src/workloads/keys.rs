@@ -8,7 +8,7 @@ use aqueduct::client::{Client, LeaseTerms, PublishOptions, SubscribeOptions, Ver
 use aqueduct::transport::Net;
 use aqueduct::types::{Event, Name};
 use aqueduct::unstable::env::Runtime;
-use aqueduct::wire::LeaseRule;
+use aqueduct::unstable::wire::LeaseRule;
 use serde::{Deserialize, Serialize};
 
 use super::actor::{Actor, LoadPhase};

@@ -58,14 +58,13 @@
 pub mod admin;
 #[allow(clippy::module_inception)]
 mod client;
-#[doc(hidden)]
-pub mod conversation;
+mod conversation;
 mod driver;
 #[cfg(test)]
 mod fake;
 mod fallback;
 pub(crate) mod greet;
-pub mod handshake;
+pub(crate) mod handshake;
 mod job;
 mod job_data;
 mod keys;
@@ -95,7 +94,6 @@ mod worker;
 #[cfg(feature = "admin")]
 pub use admin::{AdminClient, AdminError, AdminOptions};
 pub use client::Client;
-#[doc(inline)]
 pub use conversation::{Settlements, Verdict};
 pub use job::{Interruption, Job, JobError};
 use members::KnownMembers;

@@ -24,6 +24,7 @@
 pub(crate) mod boxed;
 pub(crate) mod by_scheme;
 mod frame;
+mod halves;
 mod mem;
 mod net;
 pub(crate) mod network;
@@ -43,43 +44,26 @@ pub(crate) mod tls;
 mod tls_error;
 mod writer;
 
+pub(crate) use all::*;
+pub use all::{
+    ByteStream, Dialer, Dialing, Listener, Net, Network, PlainListener, Stream, TcpNet, TlsError,
+    close_quic_connections,
+};
 use by_scheme::ByScheme;
-pub use by_scheme::close_quic_connections;
-pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, FrameOut};
-pub use mem::{MemListener, MemNet, MemStream};
-pub use net::{ByteStream, Listener, Net, TcpNet};
 pub(crate) use network::destination;
-pub use network::{Dialer, Dialing, Network, PlainListener};
-pub use reader::FrameReader;
 pub(crate) use resolve::{STAGGER, dial_each, first_success};
-pub use splice::{Rejoined, Side, SpliceEnd, reunite, splice};
-pub use stream::Stream;
-pub use tls_error::TlsError;
-pub use writer::FrameWriter;
 
-use tokio::io::{ReadHalf, WriteHalf};
-
-/// The reading end of a framed stream.
-pub type Reader<S> = FrameReader<ReadHalf<S>>;
-/// The writing end of a framed stream.
-pub type Writer<S> = FrameWriter<WriteHalf<S>>;
-
-/// Splits a stream into a frame reader and a frame writer. Both limit bodies to `frame_bytes_max`;
-/// raise that with `set_frame_bytes_max` once the peer is authenticated.
-pub fn split<S: ByteStream>(stream: S, frame_bytes_max: usize) -> (Reader<S>, Writer<S>) {
-    let (read, write) = tokio::io::split(stream);
-    (FrameReader::new(read, frame_bytes_max), FrameWriter::new(write, frame_bytes_max))
-}
-
-/// The dialling side of a handshake: sends `hello`, and returns the answering frame with both ends
-/// of the stream. The caller interprets the answer and applies a timeout.
-pub async fn exchange<S: ByteStream>(
-    stream: S,
-    hello: FrameOut,
-    frame_bytes_max: usize,
-) -> Result<(Frame, Reader<S>, Writer<S>), FrameError> {
-    let (mut reader, mut writer) = split(stream, frame_bytes_max);
-    writer.write([hello]).await?;
-    let answer = reader.read().await?.ok_or(FrameError::NoAnswer)?;
-    Ok((answer, reader, writer))
+/// With the items that are not public. The other crates import it through `unstable`.
+pub(crate) mod all {
+    pub use super::by_scheme::close_quic_connections;
+    pub use super::frame::{FRAME_HEADER_BYTES, Frame, FrameError, FrameOut};
+    pub use super::halves::{Reader, Writer, exchange, split};
+    pub use super::mem::{MemListener, MemNet, MemStream};
+    pub use super::net::{ByteStream, Listener, Net, TcpNet};
+    pub use super::network::{Dialer, Dialing, Network, PlainListener};
+    pub use super::reader::FrameReader;
+    pub use super::splice::{Rejoined, Side, SpliceEnd, reunite, splice};
+    pub use super::stream::Stream;
+    pub use super::tls_error::TlsError;
+    pub use super::writer::FrameWriter;
 }

@@ -16,7 +16,7 @@ impl Feature {
     /// The feature that protocol version `since` introduces.
     ///
     /// ```
-    /// use aqueduct_client::wire::{PROTOCOL_VERSION_MIN, features::Feature};
+    /// use aqueduct_client::unstable::wire::{PROTOCOL_VERSION_MIN, features::Feature};
     /// const GATE: Feature = Feature::new(PROTOCOL_VERSION_MIN + 1);
     /// ```
     ///
@@ -24,7 +24,7 @@ impl Feature {
     /// If every peer has that version. In a constant, that fails the build:
     ///
     /// ```compile_fail,E0080
-    /// use aqueduct_client::wire::{PROTOCOL_VERSION_MIN, features::Feature};
+    /// use aqueduct_client::unstable::wire::{PROTOCOL_VERSION_MIN, features::Feature};
     /// const GATE: Feature = Feature::new(PROTOCOL_VERSION_MIN);
     /// ```
     pub const fn new(since: u16) -> Feature {

@@ -30,7 +30,7 @@ mod client;
 mod codec;
 mod deliver;
 mod failures;
-pub mod features;
+mod features;
 pub(crate) mod handshake;
 mod leases;
 mod notices;
@@ -43,24 +43,38 @@ mod short_forms;
 mod tests;
 mod transact;
 
-pub use block::{EventsBlock, EventsBlockBuilder};
-pub use client::{
-    Attach, AttachTarget, ClientMessage, CloseLane, Credit, Detach, FlowMode, LaneTarget, Nack,
-    OpenLane, Ping, Polled, Publish, Pull, Serve, Settle, SettleDelivery, Skip, Terminate,
-};
-pub use codec::{Encoded, Payload, WireError};
-pub use deliver::{DeadLetter, Deliver, Delivery};
-pub use failures::{LeaseRule, SettleReported, Suspect};
-pub use handshake::{
-    ClientOrigin, Greeting, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Service, Welcome,
-};
-pub use leases::{
-    Claim, Hangup, Held, LeaseTerms, PullLeased, PullNamed, SettleAndPull, TouchDelivery,
-};
-pub use notices::{ExpiredOnArrival, MemberAddresses, WatchMembers};
-pub use predecessors::Predecessors;
-pub use server::{
-    AckRun, Attached, Backlog, Closed, Done, Failed, FilterFailed, Gap, Goodbye, LaneOpened, Moved,
-    Poll, Pong, PublishAck, PullDone, ServerMessage, SettleConfirmed,
-};
-pub use transact::{Transact, TransactIf, Transacted};
+pub(crate) use all::*;
+pub use all::{DeadLetter, Delivery, ExpiredOnArrival, LeaseTerms, Welcome};
+
+/// With the items that are not public. The other crates import it through `unstable`.
+pub(crate) mod all {
+    #[cfg(feature = "admin")]
+    pub mod admin {
+        pub use crate::wire::admin::service::AdminServiceClient;
+        pub use crate::wire::admin::*;
+    }
+    pub mod features {
+        pub use crate::wire::features::*;
+    }
+    pub use super::block::{EventsBlock, EventsBlockBuilder};
+    pub use super::client::{
+        Attach, AttachTarget, ClientMessage, CloseLane, Credit, Detach, FlowMode, LaneTarget, Nack,
+        OpenLane, Ping, Polled, Publish, Pull, Serve, Settle, SettleDelivery, Skip, Terminate,
+    };
+    pub use super::codec::{Encoded, Payload, WireError};
+    pub use super::deliver::{DeadLetter, Deliver, Delivery};
+    pub use super::failures::{LeaseRule, SettleReported, Suspect};
+    pub use super::handshake::{
+        ClientOrigin, Greeting, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Service, Welcome,
+    };
+    pub use super::leases::{
+        Claim, Hangup, Held, LeaseTerms, PullLeased, PullNamed, SettleAndPull, TouchDelivery,
+    };
+    pub use super::notices::{ExpiredOnArrival, MemberAddresses, WatchMembers};
+    pub use super::predecessors::Predecessors;
+    pub use super::server::{
+        AckRun, Attached, Backlog, Closed, Done, Failed, FilterFailed, Gap, Goodbye, LaneOpened,
+        Moved, Poll, Pong, PublishAck, PullDone, ServerMessage, SettleConfirmed,
+    };
+    pub use super::transact::{Transact, TransactIf, Transacted};
+}

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use aqueduct::types::{Event, EventBytes, Interest, OnFilterError, Subscription, Value};
+use aqueduct::unstable::types::{Event, EventBytes, Interest, OnFilterError, Subscription, Value};
 use aqueduct::unstable::filter::{Filter, Origin, Subject};
 use aqueduct::unstable::fuzz::{Members, Selector, SelectorSet};
 use bytes::Bytes;

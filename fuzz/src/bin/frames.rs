@@ -3,9 +3,9 @@
 
 use std::fmt::Debug;
 
-use aqueduct::transport::{Frame, FrameOut, FrameReader, FrameWriter};
-use aqueduct::types::limits::{EVENT_BYTES_CEILING, FRAME_BYTES_MAX};
-use aqueduct::wire::{
+use aqueduct::unstable::transport::{Frame, FrameOut, FrameReader, FrameWriter};
+use aqueduct::unstable::types::limits::{EVENT_BYTES_CEILING, FRAME_BYTES_MAX};
+use aqueduct::unstable::wire::{
     ClientMessage, Encoded, EventsBlock, Greeting, Hello, ServerMessage, WireError,
 };
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 //! resolved or dialled.
 #![no_main]
 
-use aqueduct::types::{Header, WebhookUrl, parse};
+use aqueduct::unstable::types::{Header, WebhookUrl, parse};
 use hyper::header::HeaderValue;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {

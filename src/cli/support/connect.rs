@@ -13,13 +13,13 @@ use tokio::sync::mpsc;
 use super::exit::Failure;
 use super::options::Common;
 use super::{output, token, values};
-use crate::client::handshake::{self, HandshakeError};
 use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options};
 use crate::server::env::TokioRuntime;
 use crate::transport::{Net, Network};
 use crate::types::parse::{self, Scheme};
 use crate::types::{Cause, ClusterId, Code, Name, NodeId, Right, TokenDigest};
 use crate::wire::admin::{ClusterInfo, Member};
+use aqueduct_client::unstable::handshake::{self, HandshakeError};
 
 /// The admin client of all commands, which dials the addresses of every adapter.
 pub type Admin = AdminClient<Network>;

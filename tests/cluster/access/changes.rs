@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use aqueduct::types::{Code, TokenDigest};
-use aqueduct::wire::{LaneTarget, Service};
+use aqueduct::unstable::wire::{LaneTarget, Service};
 use serde_json::json;
 
 use super::connections::{Admin, Wire, leader_and_follower, open_lane, subscriber};

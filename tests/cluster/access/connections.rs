@@ -2,11 +2,13 @@
 
 use std::time::Instant;
 
-use aqueduct::client::admin::{DialError, dial_admin};
-use aqueduct::transport::{Reader, TcpNet, Writer, exchange};
-use aqueduct::types::{Event, Name, Opener, ProxyId, Rejection, Route, SeqRanges, Start, limits};
-use aqueduct::wire::admin::{AdminServiceClient, AdminServiceRequest};
-use aqueduct::wire::{
+use aqueduct::unstable::client::{DialError, dial_admin};
+use aqueduct::unstable::transport::{Reader, TcpNet, Writer, exchange};
+use aqueduct::unstable::types::{
+    Event, Name, Opener, ProxyId, Rejection, Route, SeqRanges, Start, limits,
+};
+use aqueduct::unstable::wire::admin::{AdminServiceClient, AdminServiceRequest};
+use aqueduct::unstable::wire::{
     Attach, AttachTarget, Attached, ClientMessage, EventsBlockBuilder, FlowMode, Greeting, Hello,
     LaneOpened, LaneTarget, OpenLane, Ping, Publish, ServerMessage, Service, Settle,
 };

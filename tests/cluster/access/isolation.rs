@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use aqueduct::types::{Code, LaneId, ProxyId, Rejection};
-use aqueduct::wire::{LaneTarget, Service};
+use aqueduct::unstable::wire::{LaneTarget, Service};
 use serde_json::{Value, json};
 
 use super::connections::{

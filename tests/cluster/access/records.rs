@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use aqueduct::types::{TokenDigest, limits};
-use aqueduct::wire::LaneTarget;
+use aqueduct::unstable::types::{TokenDigest, limits};
+use aqueduct::unstable::wire::LaneTarget;
 
 use super::connections::{Wire, leader_and_follower, open_lane};
 use crate::support::{CLIENT_TOKEN, CLUSTER_TOKEN, Cluster, SOON, both, secured_cluster};

@@ -104,7 +104,7 @@ async fn a_broken_stream_fails_clearly_and_leaves_nothing() {
     ];
     // More of them than a node allows at a time: each must release its snapshot.
     let closed = ("$AQ backup - -o json | head -c 9 >/dev/null".to_owned(), "reader has closed it");
-    cases.extend(vec![closed; aqueduct::types::limits::BACKUPS_MAX + 1]);
+    cases.extend(vec![closed; aqueduct::unstable::types::limits::BACKUPS_MAX + 1]);
     if tools::script().is_some() {
         let in_terminal = |line| format!("script -qec \"{line}\" /dev/null");
         cases.push((in_terminal("$AQ backup -"), "stdout is a terminal"));

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use aqueduct::client::admin::dial_admin;
 use aqueduct::client::{AdminClient, AdminOptions};
-use aqueduct::transport::{Net, TcpNet, exchange};
 use aqueduct::types::NodeId;
+use aqueduct::unstable::client::dial_admin;
+use aqueduct::unstable::transport::{Net, TcpNet, exchange};
+use aqueduct::unstable::wire::{Hello, Service};
 use aqueduct::wire::admin::Member;
-use aqueduct::wire::{Hello, Service};
 use rustix::process::Signal;
 
 use super::hosts::{Host, three};

@@ -129,7 +129,7 @@ async fn idle_strangers_keep_nobody_out() {
     let cluster = cluster(1, &[]).await;
     let addr = address(&cluster, 1);
     let mut idle = Vec::new();
-    for _ in 0..2 * aqueduct::types::limits::HTTP_CONNECTIONS_MAX {
+    for _ in 0..2 * aqueduct::unstable::types::limits::HTTP_CONNECTIONS_MAX {
         let mut socket = TcpStream::connect(&addr).await.unwrap();
         let request = b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n";
         assert_eq!(status_line(&mut socket, request).await, "HTTP/1.1 200");

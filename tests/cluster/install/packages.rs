@@ -97,7 +97,8 @@ async fn check_tree(root: &Path, prefix: &str, own: &[&str], settings: &str) {
     // The settings that are commented out are real ones.
     let all = read(&node).replace("\n# ", "\n## ").replace("\n#\n", "\n").replace("\n#", "\n");
     std::fs::write(&node, all).unwrap();
-    let settings = aqueduct::node::config::load_settings(Some(&node), [], &[]).unwrap().settings;
+    let settings =
+        aqueduct::unstable::node::config::load_settings(Some(&node), [], &[]).unwrap().settings;
     let own = format!("{}:7401", settings.advertise_host.unwrap());
     assert!(settings.initial_cluster.contains(&own), "{own}");
     assert_eq!(settings.data_dir, Path::new("/var/lib/aqueduct/node"));

@@ -4,7 +4,7 @@
 //! that is refused sends the message all the same, with the ids of root's lane and proxy.
 
 use aqueduct::types::{Code, Lease, ProxyId, Rejection, Tenure};
-use aqueduct::wire::{
+use aqueduct::unstable::wire::{
     Attach, AttachTarget, Claim, ClientMessage, CloseLane, Credit, Detach, Hangup, LaneOpened,
     LaneTarget, LeaseTerms, OpenLane, Ping, Polled, Pull, PullLeased, PullNamed, Serve,
     ServerMessage as Answer, SettleAndPull, SettleDelivery, SettleReported, Skip, TouchDelivery,

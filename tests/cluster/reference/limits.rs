@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use aqueduct::types::limits as common;
 use aqueduct::unstable::filter::limits as filter;
 use aqueduct::unstable::http::limits as http;
 use aqueduct::unstable::machine;
+use aqueduct::unstable::types::limits as common;
 use aqueduct::unstable::webhook::limits as webhook;
 
 use super::page::{check, doc_comment, read, table};

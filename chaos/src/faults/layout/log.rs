@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use aqueduct::types::limits::LOG_RECORD_BYTES_MAX;
+use aqueduct::unstable::types::limits::LOG_RECORD_BYTES_MAX;
 
 const FIXED_BYTES: usize = 28;
 const ENTRY_FIXED_BYTES: usize = 21;

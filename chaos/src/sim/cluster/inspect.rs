@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use aqueduct::types::{BridgeId, ProxyId};
 use aqueduct::unstable::bridge::BridgeStatus;
 use aqueduct::unstable::consensus::Replica;
 use aqueduct::unstable::delivery::{self, ProxyStats};
 use aqueduct::unstable::storage::LogStore;
+use aqueduct::unstable::types::{BridgeId, ProxyId};
 
 use super::{Cluster, Host, Slot, State};
 use crate::sim::env::SimEnv;

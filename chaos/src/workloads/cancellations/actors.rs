@@ -8,8 +8,8 @@ use aqueduct::client::{
     Client, DeliveryToken, LeaseTerms, PublishOptions, SubscribeOptions, Transaction, Verdict,
 };
 use aqueduct::transport::Net;
-use aqueduct::types::{Event, Name, Seq, limits};
 use aqueduct::unstable::env::Runtime;
+use aqueduct::unstable::types::{Event, Name, Seq, limits};
 use parking_lot::Mutex;
 
 use super::{CALL_NOTE, CHANNEL, Call, CallKind, CancelAdmin};

@@ -31,7 +31,7 @@ mod call;
 mod clusters;
 mod converting;
 mod dead_letters;
-mod dial;
+pub(crate) mod dial;
 mod erasure;
 mod events;
 mod following;
@@ -50,7 +50,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thiserror::Error;
 
-pub use dial::{DialError, dial_admin};
+use dial::DialError;
 pub use users::IssuedToken;
 
 use self::call::Link;

@@ -231,12 +231,13 @@ impl Lane {
         }
     }
 
-    /// The next message to send on the current connection.
+    /// Like [`Self::say_at_most`], with frames of the usual size.
+    #[cfg(test)]
     pub fn say(&mut self, now: Duration) -> Option<LaneOutput> {
         self.say_at_most(limits::FRAME_BYTES_TARGET, now)
     }
 
-    /// Like [`Self::say`], with frames that are full at `frame_bytes`.
+    /// The next message to send on the current connection. A frame is full at `frame_bytes`.
     pub(super) fn say_at_most(&mut self, frame_bytes: usize, now: Duration) -> Option<LaneOutput> {
         let identity = self.identity?;
         if let Some(said) = self.next_polled() {
@@ -507,7 +508,7 @@ impl Lane {
         self.finish((last + 1).saturating_sub(self.base) as usize, fate);
     }
 
-    /// When [`Self::tick`] or [`Self::say`] may have something to do again.
+    /// When [`Self::tick`] or [`Self::say_at_most`] may have something to do again.
     pub fn wake_at(&self) -> Option<Duration> {
         let Some(front) = self.queue.front() else {
             return self

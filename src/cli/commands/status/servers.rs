@@ -6,11 +6,11 @@ use anyhow::anyhow;
 use futures::future::join_all;
 
 use crate::args::Common;
-use crate::client::admin::dial_admin;
 use crate::support::connect;
 use crate::support::exit::Failure;
 use crate::types::ClusterId;
 use crate::wire::{Hello, Service, Welcome};
+use aqueduct_client::unstable::dial_admin;
 
 /// An address that takes longer to answer is left out.
 const ANSWER_MAX: Duration = Duration::from_secs(1);

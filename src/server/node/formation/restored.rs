@@ -13,7 +13,6 @@ use tarpc::context::Context;
 use tokio::time::{sleep, timeout};
 
 use super::probe::PROBE_MAX;
-use crate::client::admin::dial_admin;
 use crate::core::consensus::Replica;
 use crate::core::machine::Machine;
 use crate::core::storage::Identity;
@@ -25,6 +24,7 @@ use crate::support::log::error;
 use crate::types::Code;
 use crate::wire::admin::{ClusterInfo, Member, OverviewQuery};
 use crate::wire::{Hello, Service};
+use aqueduct_client::unstable::dial_admin;
 
 /// Pause before a peer is asked again.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -9,12 +9,12 @@ use futures::stream::FuturesUnordered;
 use tarpc::context::Context;
 use tokio::time::{sleep, timeout};
 
-use crate::client::admin::dial_admin;
 use crate::transport::{Net, Network, TcpNet};
 use crate::types::unstable::NodeTrouble;
 use crate::types::{ClusterId, NodeId};
 use crate::wire::admin::{AdminServiceClient, MemberEntry};
 use crate::wire::{Hello, Service};
+use aqueduct_client::unstable::dial_admin;
 
 /// After this long without an answer, a plain connection tells a hung process from a vanished host.
 const PLAIN_AFTER: Duration = Duration::from_millis(200);

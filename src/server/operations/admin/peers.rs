@@ -7,12 +7,12 @@ use tarpc::client::RpcError;
 use tarpc::context::Context;
 
 use super::context::AdminContext;
-use crate::client::admin::{DialError, dial_admin};
 use crate::core::access::{Client, Principal, unknown_user};
 use crate::core::consensus::{Member, MemberInfo};
 use crate::types::{Code, Rejection};
 use crate::wire::admin::{AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
 use crate::wire::{ClientOrigin, Hello, Service};
+use aqueduct_client::unstable::{DialError, dial_admin};
 
 /// The time limit for connecting to another member.
 const DIAL_WAIT: Duration = Duration::from_millis(800);

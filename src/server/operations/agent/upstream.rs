@@ -14,11 +14,11 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::client::handshake::HandshakeError;
 use crate::support::env::TokioRuntime;
 use crate::transport::{Net, Network, Reader, Writer};
 use crate::types::{Code, Rejection};
 use crate::wire::{Hello, Service, Welcome};
+use aqueduct_client::unstable::handshake::HandshakeError;
 use aqueduct_client::unstable::{KnownMembers, LearnedServer};
 use aqueduct_client::unstable::{STAGGER, Search, dial_each, greet};
 
