@@ -61,7 +61,6 @@ pub mod machine {
 
 pub mod node {
     pub use crate::node::assembly::{BridgeAccess, Node, Options, Unanswered};
-    pub use crate::node::health::{DISK_FULL, DISK_SHORT};
     pub use crate::node::listeners::LISTENERS;
     pub use crate::node::{HANDSHAKE_TIME_MAX, HANDSHAKES_MAX, config};
 

@@ -32,11 +32,6 @@ use crate::support::metrics::Sample;
 use crate::support::tls::TlsMode;
 use crate::types::unstable::NodeTrouble;
 
-/// State of a node that is in service but has too little disk space for publishes.
-pub const DISK_SHORT: &str = "disk short";
-/// Prefix of the state of a node that is out of service until its disk has space.
-pub const DISK_FULL: &str = "disk full";
-
 /// The health of a node during one run, from startup to shutdown. Cheap to clone.
 #[derive(Clone)]
 pub struct Health(Arc<Inner>);
