@@ -34,25 +34,10 @@ use clap::{Args, Parser, Subcommand};
 use serde::Serialize;
 
 pub(crate) use self::{
-    agent::*, archive::*, bench::*, cron::*, dead::*, definitions::*, events::*, filter::*,
-    hosts::*, jobs::*, keys::*, node::*, quotas::*, receive::*, shell::*, subjects::*, users::*,
-    webhook::*,
+    agent::*, archive::*, bench::*, bridge::*, clusters::*, cron::*, dead::*, definitions::*,
+    events::*, filter::*, hosts::*, jobs::*, keys::*, node::*, offline::*, publish::*, qos::*,
+    quotas::*, receive::*, shell::*, subjects::*, users::*, webhook::*,
 };
-// Release 11c9717 exported these.
-pub use self::bench::{
-    Bench, BenchBacklog, BenchCatchUp, BenchChannels, BenchConsume, BenchFailover, BenchFanout,
-    BenchLatency, BenchMode, BenchOrder, BenchPublish, BenchTarget, LossBy,
-};
-pub use self::bridge::{Bridge, BridgeAdd, BridgeSet};
-pub use self::clusters::{ClusterAdd, Clusters};
-pub use self::dead::Dead;
-pub use self::offline::{Backup, Log, LogDump, Recover, Restore, Snapshot, SnapshotDump};
-pub use self::publish::{Publish, Serve};
-pub use self::qos::{
-    Admin, AdminCreate, AdminName, AdminTypes, Proxy, ProxyCreate, ProxyName, ProxyOrLane,
-    ProxyTypes, Qos, QosTarget, Scheduler,
-};
-pub use self::receive::{ConsumerSettings, Nack, Pull, PullAck, SubAck, Subscribe, Token};
 pub use super::support::options::Common;
 pub use super::support::output::Format;
 use super::support::values::{history_age, property_value, retention, seconds};

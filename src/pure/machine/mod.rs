@@ -117,8 +117,8 @@ pub use channel::subjects::table::SubjectKey;
 pub use command::facts::{Facts, PageSearch, Removed, Size, UserData};
 use command::handler::commands;
 pub use command::{
-    Batch, BindImport, Command, FilterResults, LaneTarget, Publish, Redefinition, ReplayTo, Settle,
-    SettlePart, Target,
+    Batch, Command, FilterResults, LaneTarget, Publish, Redefinition, ReplayTo, Settle, SettlePart,
+    Target,
 };
 pub use cron::unknown_schedule;
 pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition, ScheduleExtras};

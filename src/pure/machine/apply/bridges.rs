@@ -37,7 +37,7 @@ crate::machine::commands! { |machine, place|
         run: machine.bind_bridge(*bridge, *bond),
         since: 0, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
     }
-    MoorImport { bridge, remote, peer, proxy } => {
+    BindImport { bridge, remote, peer, proxy } => {
         run: machine.bind_import(*bridge, remote, (*peer, *proxy)),
         since: 0, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
     }

@@ -228,7 +228,7 @@ pub enum Command {
         admin: Option<Name>,
     },
     /// Records the proxy from which an import reads channel `remote` of cluster `peer`.
-    MoorImport {
+    BindImport {
         bridge: BridgeId,
         remote: Name,
         peer: ClusterId,
@@ -623,9 +623,6 @@ pub enum Command {
     },
 }
 }
-
-/// A released variant cannot be renamed, so the product knows it by this name.
-pub use Command::MoorImport as BindImport;
 
 impl Command {
     /// Whether it writes the leases of a proxy to the log.

@@ -334,9 +334,7 @@ fn a_binding_counts_lost_proxies_and_is_in_the_image() {
     let bridge = world.define("a", &[(Direction::Import, "default", "")]).unwrap();
     for (peer, proxy, lost) in [(2, 5, 0), (2, 5, 0), (2, 6, 1), (2, 5, 2), (3, 9, 3)] {
         let (peer, proxy) = (ClusterId(peer), ProxyId(proxy));
-        world
-            .apply(crate::machine::BindImport { bridge, remote: name("default"), peer, proxy })
-            .unwrap();
+        world.apply(Command::BindImport { bridge, remote: name("default"), peer, proxy }).unwrap();
         let copy = Machine::decode(&world.machine.encode()).unwrap();
         let bridge = copy.bridge(&name("a")).unwrap();
         let binding = bridge.import_binding(&bridge.spec().legs[0]).unwrap();

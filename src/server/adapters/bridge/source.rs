@@ -4,7 +4,7 @@ use super::supervisor::propose;
 use crate::client::{Client, Delivery, SubscribeOptions, Subscriber};
 use crate::core::delivery::Cluster;
 use crate::core::filter::Origin;
-use crate::core::machine::{BindImport, ImportBinding, Machine};
+use crate::core::machine::{Command, ImportBinding, Machine};
 use crate::support::log::warn;
 use crate::types::{BridgeId, ClusterId, Code, Direction, Leg, ProxyId, Rejection, Seq, Start};
 
@@ -99,7 +99,7 @@ impl<C: Cluster> SourceProxy<C> {
         {
             warn!(%peer, channel = %remote, "the proxy of an import was gone: events may be missing");
         }
-        propose(&self.cluster, BindImport { bridge, remote, peer, proxy }).await
+        propose(&self.cluster, Command::BindImport { bridge, remote, peer, proxy }).await
     }
 
     /// The start position of the next proxy. A best-effort channel cannot recognize repeats, so it

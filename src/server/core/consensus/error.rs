@@ -75,9 +75,6 @@ pub enum MembershipError {
     /// The node is not in the configuration.
     #[error("node {0} is not a member of the cluster")]
     Unknown(NodeId),
-    /// The id is already a member's, with different addresses.
-    #[error("node {0} is a member already, at other addresses")]
-    Exists(NodeId),
     /// The node is the only voter.
     #[error("node {0} is the last voter: a cluster needs one")]
     LastVoter(NodeId),
@@ -119,9 +116,6 @@ impl From<MembershipError> for Rejection {
                 Code::MembershipRefused,
                 "the cluster would lose its majority: first bring back or remove members that do not answer",
             ),
-            MembershipError::Exists(_) => {
-                (Code::MembershipRefused, "remove it first and join under a new id")
-            }
             _ => (Code::MembershipRefused, concat!("list the members with ", advice!(cluster))),
         };
         Rejection::new(code, error.to_string()).hint(hint)

@@ -330,7 +330,7 @@ async fn users_are_restored_and_recovered_and_no_dump_has_a_digest() {
 /// Writes a backup of what a node has now.
 async fn back_up(node: &Node, path: &std::path::Path) -> BackupHead {
     let index = node.linearize().await.unwrap();
-    let pinned = node.snapshot_from(index).await.unwrap();
+    let (pinned, _) = node.snapshot_for_backup(index).await.unwrap();
     let last = pinned.snapshot.last;
     assert!(last.index >= index);
     let head = BackupHead {

@@ -598,7 +598,7 @@ impl Model {
             | Command::DeleteBridge { .. }
             | Command::PauseBridge { .. }
             | Command::BindBridge { .. }
-            | crate::machine::BindImport { .. }
+            | Command::BindImport { .. }
             | Command::RecordLearnedServers { .. }
             | Command::UpdateBridge { .. }
             | Command::ConfirmImportUpdate { .. }

@@ -95,17 +95,6 @@ impl<E: RaftRuntime> Replica<E> {
         )))
     }
 
-    /// Adds a learner under the id it names, which must be new. Idempotent.
-    pub async fn add_learner(&self, member: Member) -> Result<(), MembershipError> {
-        let guard = self.membership_lock().await;
-        self.check_leading()?;
-        match self.membership().get_node(&member.id.0) {
-            Some(known) if *known == member => Ok(()),
-            Some(_) => Err(MembershipError::Exists(member.id)),
-            None => self.add_node(guard, member).await,
-        }
-    }
-
     /// Uses the peer address that a member announced, until the configuration changes its address.
     pub fn hear(&self, member: &Member) {
         self.addresses().hear(member);

@@ -20,12 +20,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(50);
 impl<E: RaftRuntime> Replica<E> {
     /// Returns the newest snapshot once it covers `index`, building one if needed. It is pinned, so
     /// its files stay while they are copied. Fails if the disk is full or the node stops; the
-    /// caller sets any timeout.
-    pub async fn snapshot_from(&self, index: u64) -> Result<Pinned, ProposeError> {
-        Ok(self.snapshot_for_backup(index).await?.0)
-    }
-
-    /// The same, and whether its page files may have events that were removed before this call.
+    /// caller sets any timeout. Also returns whether its page files may have events that were removed
+    /// before this call.
     pub(crate) async fn snapshot_for_backup(
         &self,
         index: u64,
