@@ -90,8 +90,8 @@ async fn an_embedded_node_that_waits_for_its_cluster_follows_a_swapped_link() {
         issue(&path(version), 90);
     }
     symlink("..1", path("..data")).unwrap();
-    let mut settings = Settings::default();
-    settings.initial_cluster = vec![own.clone(), absent];
+    let mut settings =
+        Settings { initial_cluster: vec![own.clone(), absent], ..Settings::default() };
     [settings.tls_cert_file, settings.tls_key_file, settings.tls_ca_file] =
         ["node.pem", "node.key", "ca.pem"].map(|name| {
             symlink(format!("..data/{name}"), path(name)).unwrap();

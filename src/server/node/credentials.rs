@@ -299,10 +299,14 @@ mod tests {
         };
         issue("127.0.0.1");
         std::fs::write(dir.path().join("token"), "secret").unwrap();
-        let mut running = Settings::default();
-        running.data_dir = dir.path().into();
-        (running.client_token_file, running.cluster_token_file) = (path("token"), path("token"));
-        (running.tls_cert_file, running.tls_key_file) = (path("node.pem"), path("node.key"));
+        let running = Settings {
+            data_dir: dir.path().into(),
+            client_token_file: path("token"),
+            cluster_token_file: path("token"),
+            tls_cert_file: path("node.pem"),
+            tls_key_file: path("node.key"),
+            ..Settings::default()
+        };
         let credentials = Credentials::new(running.clone()).unwrap();
         let in_force = credentials.tls().certificates();
         type Change<'a> = &'a dyn Fn(&mut Settings);
