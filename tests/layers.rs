@@ -31,7 +31,7 @@ const LAYERS: &[&[&str]] = &[
 ];
 
 /// Sources that only declare or re-export modules, or are no part of a library.
-const NOT_MODULES: &[&str] = &["lib", "build", "unstable", "mod"];
+const NOT_MODULES: &[&str] = &["lib", "build", "unstable", "mod", "tests"];
 
 /// Folders that only group modules, bottom first.
 const FOLDERS: &[&str] = &["support", "core", "adapters", "operations"];

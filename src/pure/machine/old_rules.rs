@@ -1,8 +1,8 @@
 //! The rules that the machine follows below the newest protocol level.
 //!
 //! A stored log must give the state that its release had, so its entries are applied under the rules of their
-//! time. This is the only file of the machine that compares levels. `tests/old_rules.rs` shows which stored
-//! sample needs each rule.
+//! time. This is the only file of the machine that compares levels. `src/pure/tests/old_rules.rs` shows that
+//! a stored sample needs each rule.
 
 use std::sync::Arc;
 
@@ -12,16 +12,17 @@ macro_rules! old_rules {
     ($($(#[$doc:meta])* $rule:ident until $level:ident,)*) => {
         /// A rule that ends at some level.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub(super) enum OldRule {
+        pub enum OldRule {
             $($(#[$doc])* $rule,)*
         }
 
         impl OldRule {
-            #[cfg(test)]
-            pub(super) const ALL: &[OldRule] = &[$(OldRule::$rule),*];
+            /// All of them.
+            #[cfg(feature = "planted-bugs")]
+            pub const ALL: &[OldRule] = &[$(OldRule::$rule),*];
 
             /// The first level without it.
-            pub(super) const fn end(self) -> ProtocolLevel {
+            pub const fn end(self) -> ProtocolLevel {
                 match self { $(OldRule::$rule => ProtocolLevel::$level,)* }
             }
         }
@@ -69,16 +70,16 @@ old_rules! {
     SettlingDropsDelayedCopies until V18,
 }
 
-#[cfg(test)]
+#[cfg(feature = "planted-bugs")]
 thread_local! {
     /// The rule that a test has switched off, to show that a stored log needs it.
-    pub(super) static SWITCHED_OFF: std::cell::Cell<Option<OldRule>> = const { std::cell::Cell::new(None) };
+    pub static SWITCHED_OFF: std::cell::Cell<Option<OldRule>> = const { std::cell::Cell::new(None) };
 }
 
 impl ProtocolLevel {
     /// Whether the rule holds at this level.
     pub(super) fn follows(self, rule: OldRule) -> bool {
-        #[cfg(test)]
+        #[cfg(feature = "planted-bugs")]
         if SWITCHED_OFF.get() == Some(rule) {
             return false;
         }

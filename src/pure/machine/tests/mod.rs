@@ -17,7 +17,6 @@ mod lanes;
 mod limits;
 mod model;
 mod moves;
-mod old_rules;
 mod outcomes;
 pub mod pages;
 mod properties;

@@ -1,21 +1,13 @@
 //! The logs that release 0.6.0 wrote at each old level; `scripts/level-samples` made them.
+//!
+//! These are no unit tests, because the machine has smaller chunks and limits in those.
 
 use std::collections::BTreeMap;
 use std::process;
 
+use aqueduct_pure::machine::{Batch, Machine};
+use aqueduct_types::{ClusterId, EntryId};
 use bytes::Bytes;
-
-use crate::machine::old_rules::{OldRule, SWITCHED_OFF};
-use crate::machine::{Batch, Machine};
-use crate::types::{ClusterId, EntryId};
-
-/// The rules that no leader's log reaches. They stay because the nodes of 0.6.0 follow them.
-const UNREACHED: [OldRule; 2] = [
-    // A leader changes the text only together with the count of failures.
-    OldRule::RecordsReplaceFailureTexts,
-    // A leader waits until a minute after the last start time, and the log's time never falls.
-    OldRule::DelayedEventsPreventSealing,
-];
 
 /// The kind of an entry with commands.
 const BATCH: u8 = 1;
@@ -83,8 +75,22 @@ fn a_log_of_each_old_level_gives_the_states_of_its_release() {
     }
 }
 
+/// `scripts/mutants` runs it.
+#[cfg(feature = "planted-bugs")]
 #[test]
 fn without_any_one_old_rule_a_stored_log_gives_another_state() {
+    use aqueduct_pure::machine::{OldRule, SWITCHED_OFF};
+
+    // The rules that no leader's log reaches. They stay because the nodes of 0.6.0 follow them.
+    const UNREACHED: [OldRule; 3] = [
+        // A leader changes the text only together with the count of failures.
+        OldRule::RecordsReplaceFailureTexts,
+        // A replay meets it only in a page with provenances, which no leader proposes below level 18.
+        OldRule::PagesLackProvenances,
+        // A leader waits until a minute after the last start time, and the log's time never falls.
+        OldRule::DelayedEventsPreventSealing,
+    ];
+
     let mut unneeded = Vec::new();
     for &rule in OldRule::ALL {
         let sample = Sample::of_level(rule.end().version() - 1);
