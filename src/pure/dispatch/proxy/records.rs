@@ -18,6 +18,7 @@ use super::queue::Queue;
 use super::repeats::PullIds;
 use super::window::{State, WindowEntry};
 use crate::dispatch::ConsumerKey;
+use crate::dispatch::settle::pause::Pause;
 use crate::leases::{Holder, LeaseRecord, LeaseTable};
 use crate::planted::{Bug, planted};
 use crate::types::{ConsumerIdentity, Seq, SeqRange, Timestamp};
@@ -26,8 +27,6 @@ use crate::types::{ConsumerIdentity, Seq, SeqRange, Timestamp};
 const AGE_MS: u64 = 100;
 /// The least time between two searches for such leases. Each visits the whole window.
 const SEARCH_PAUSE_MS: u64 = 50;
-/// The pause after the log has refused records.
-const RETRY_PAUSE_MS: u64 = 20;
 /// Runs of records in one command, which then has at most about 300 KB.
 const COMMAND_RUNS_MAX: usize = 4096;
 
@@ -64,7 +63,8 @@ pub struct Records {
     proposed: Option<LeaseTable>,
     /// The number of the current batch, or else of the latest.
     batch: u64,
-    not_before: Option<Timestamp>,
+    /// The pause after the log has refused records.
+    pause: Pause,
     search_at: Option<Timestamp>,
 }
 
@@ -99,7 +99,7 @@ impl Records {
     }
 
     pub fn next_due(&self) -> Option<Timestamp> {
-        self.search_at.into_iter().chain(self.not_before).min()
+        self.search_at.into_iter().chain(self.pause.until()).min()
     }
 
     /// Notes a lease that begins now.
@@ -111,8 +111,7 @@ impl Records {
 
     /// Takes the records to propose now, if there are any.
     pub fn propose(&mut self, now: Timestamp) -> Option<LeaseTable> {
-        self.not_before = self.not_before.filter(|time| *time > now);
-        if self.proposed.is_some() || self.not_before.is_some() || self.is_idle() {
+        if self.pause.lasts(now) || self.proposed.is_some() || self.is_idle() {
             return None;
         }
         if self.unsent.is_empty() {
@@ -136,11 +135,13 @@ impl Records {
 
     /// Handles the result of the proposal. Records that were not applied are proposed again.
     pub fn answered(&mut self, is_applied: bool, now: Timestamp) {
-        if let Some(refused) = self.proposed.take().filter(|_| !is_applied) {
-            refused.iter().for_each(|(range, record)| self.unsent.set(range, *record));
-            self.totals_changed();
-            self.not_before = Some(now.plus_millis(RETRY_PAUSE_MS));
+        let Some(proposed) = self.proposed.take() else { return };
+        if is_applied {
+            return self.pause.shorten();
         }
+        proposed.iter().for_each(|(range, record)| self.unsent.set(range, *record));
+        self.totals_changed();
+        self.pause.start(now);
     }
 
     fn record_of(&self, entry: &WindowEntry, fencing: u64) -> LeaseRecord {

@@ -52,13 +52,15 @@ struct Rig {
     refusing: Option<Refuse>,
     /// How many commands were proposed.
     proposals: usize,
+    /// Those of the proposals that record leases.
+    records: usize,
 }
 
 impl Rig {
     fn new() -> Rig {
         let cluster = FakeCluster::new();
         let driver = Driver::new(cluster.tenure().unwrap(), 1, false);
-        Rig { cluster, driver, sequence: 0, lane: None, refusing: None, proposals: 0 }
+        Rig { cluster, driver, sequence: 0, lane: None, refusing: None, proposals: 0, records: 0 }
     }
 
     fn proxy(&mut self, qos: Qos) -> ProxyId {
@@ -138,6 +140,7 @@ impl Rig {
 
     fn propose(&mut self, command: Command) -> Result<Reply, Rejection> {
         self.proposals += 1;
+        self.records += usize::from(command.records_leases());
         assert!(self.proposals < 10_000, "it spins");
         match self.refusing.and_then(|refuse| refuse(&command)) {
             Some(code) => Err(Rejection::new(code, "as told")),

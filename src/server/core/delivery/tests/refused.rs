@@ -199,7 +199,7 @@ fn what_is_refused_is_proposed_once_for_each_pause() {
             rig.cluster.apply(Command::CountAttempts { proxy, sequences });
         }
         rig.refusing = Some(full);
-        rig.proposals = 0;
+        (rig.proposals, rig.records) = (0, 0);
         rig.settle(nack(proxy, &[1]));
         assert_eq!(rig.deliveries(), []);
         for batch in 1..=10_000 {
@@ -209,7 +209,9 @@ fn what_is_refused_is_proposed_once_for_each_pause() {
             rig.advance(1);
         }
         // Six pauses of up to 320 ms, then one every 500 ms; the count and the settlement.
-        assert!((40..=60).contains(&rig.proposals), "{} proposals in 10 s", rig.proposals);
+        let settlements = rig.proposals - rig.records;
+        assert!((40..=60).contains(&settlements), "{settlements} proposals in 10 s");
+        assert!((20..=30).contains(&rig.records), "{} proposals of records in 10 s", rig.records);
     }
 }
 
