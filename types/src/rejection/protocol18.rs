@@ -43,7 +43,7 @@ impl From<Encoded> for Rejection {
 fn cause_of(code: Code, message: &str, hint: &str) -> Option<Cause> {
     let mut candidates = vec![Cause::ClosedByOperator];
     if let Some((name, rest)) = quoted(message, '\'')
-        && let Ok(name) = Name::new(name)
+        && let Ok(name) = Name::try_from(name.to_string())
     {
         if let Some(max) = rest.split(|c: char| !c.is_ascii_digit()).find_map(|n| n.parse().ok()) {
             let quota = |&resource| Cause::Quota { name: name.clone(), resource, max };

@@ -11,7 +11,7 @@ fn received(rejection: &Rejection) -> Rejection {
 
 /// A cause of each kind.
 fn causes(name: &str, number: u64) -> Vec<Cause> {
-    let name = || Name::new(name).unwrap();
+    let name = || Name::try_from(name.to_string()).unwrap();
     let mut causes = vec![Cause::ClosedByOperator];
     loop {
         // A new kind does not compile until it has an arm here.
