@@ -163,7 +163,11 @@ fn the_python_sources_pass_ruff_and_mypy() {
     let script = r#"
         "$BIN/ruff" check --no-cache . ../../examples/python
         "$BIN/ruff" format --no-cache --check .
-        "$BIN/mypy" --cache-dir /dev/null src ../../examples/python/{publish,worker}.py"#;
+        "$BIN/mypy" --cache-dir /dev/null src ../../examples/python/{publish,worker}.py
+        script=../../scripts/sample-client
+        "$BIN/ruff" check --no-cache --config pyproject.toml $script
+        "$BIN/ruff" format --no-cache --config pyproject.toml --check $script
+        "$BIN/mypy" --cache-dir /dev/null $script"#;
     shell(&source("sdk/python"), &[("BIN", mypy.parent().unwrap_or(Path::new("")))], script);
 }
 
