@@ -142,14 +142,14 @@ async fn the_debian_package_and_the_tarball_are_complete() {
 }
 
 #[tokio::test]
-async fn an_upgrade_of_the_debian_package_says_how_to_allow_a_rollback() {
+async fn an_upgrade_of_the_debian_package_says_when_nodes_can_restart_one_at_a_time() {
     // These functions keep the script from changing the machine.
     let script = r#"getent() { :; }; install() { :; }; systemctl() { :; }; . "$0""#;
     for (previous, is_upgrade) in [("", false), ("0.3.0-1", true)] {
         let mut shell = Command::new("sh");
         shell.args(["-c", script]).arg(repository().join("deploy/debian/postinst"));
         let text = stdout(shell.args(["configure", previous])).await;
-        assert_eq!(text.contains("protocol_version_max"), is_upgrade, "{text}");
+        assert_eq!(text.contains("restarted one at a time"), is_upgrade, "{text}");
     }
 }
 
