@@ -48,7 +48,7 @@ browserTest("a failover can be watched, the loss of a majority, and a node that 
   // The nodes are shown at once, and not only when the requests that need a leader have failed.
   await tab.page.route(/\/v1\/overview/, () => {});
   await tab.page.reload();
-  await tab.alerts(new RegExp(`The cluster has no leader.*The cluster lacks .*${third.peer}`));
+  await tab.alerts(new RegExp(`The cluster has no leader.*is known: the cluster lacks .*${third.peer}`));
   await until(async () => (await withRole(tab, "down")).length, 2);
   await tab.find("region", "Alarms").getByText("No leader").waitFor();
 
