@@ -8,7 +8,7 @@ use super::store::Fault;
 use crate::server::machine::{Command, Machine, Removed, Target};
 use crate::server::offline::ArchivedEntry;
 use crate::support::exit::Failure;
-use crate::types::{ChannelId, ProxyId};
+use crate::types::{ChannelId, Name, ProxyId, Seq};
 
 /// How far the list reaches to each side.
 pub const AROUND_MS: u64 = 60_000;
@@ -24,6 +24,22 @@ pub struct Removal {
     pub action: &'static str,
     pub channel: String,
     pub proxy: Option<String>,
+    /// The channel's next sequence before it, if it concerns one channel.
+    #[serde(skip)]
+    next_seq: Option<Seq>,
+}
+
+impl Removal {
+    /// Whether it belongs to the row of `earlier`, as the many commands of a large purge do. A restore
+    /// that ends before that row must lack no event that this command has removed.
+    fn continues(&self, earlier: &Removal) -> bool {
+        const SAME_MS: u64 = 1000;
+        (self.action, &self.channel, &self.proxy)
+            == (earlier.action, &earlier.channel, &earlier.proxy)
+            && self.time_ms < earlier.time_ms + SAME_MS
+            && self.next_seq.is_some()
+            && self.next_seq == earlier.next_seq
+    }
 }
 
 impl Reader {
@@ -69,18 +85,17 @@ impl Reader {
     }
 
     fn add_removals(&self, machine: &Machine, entry: &ArchivedEntry, removals: &mut Vec<Removal>) {
-        /// A large purge is many commands, which follow each other within this time.
-        const SAME_MS: u64 = 1000;
         let Some(batch) = entry.batch() else { return };
         let time_ms = self.date_ms(batch.stamp);
         let commands = batch.commands.iter().flat_map(Command::parts);
         for (action, channel, proxy) in commands.filter_map(|command| describe(machine, command)) {
-            let continues = removals.last().is_some_and(|last| {
-                (last.action, &last.channel, &last.proxy) == (action, &channel, &proxy)
-                    && time_ms < last.time_ms + SAME_MS
-            });
+            let found = Name::new(&channel).ok().and_then(|name| machine.channel_by_name(&name));
+            let next_seq = found.map(|found| found.next_seq());
+            let removal =
+                Removal { index: entry.id.index, time_ms, action, channel, proxy, next_seq };
+            let continues = removals.last().is_some_and(|last| removal.continues(last));
             if !continues && removals.len() < REMOVALS_MAX {
-                removals.push(Removal { index: entry.id.index, time_ms, action, channel, proxy });
+                removals.push(removal);
             }
         }
     }
@@ -124,13 +139,25 @@ mod tests {
     use super::*;
     use crate::server::machine::{Batch, Reply};
     use crate::types::{
-        BridgeSpec, Direction, Leg, Name, Qos, QuotaSpec, Start, Subscription, Timestamp,
+        BridgeSpec, Direction, Leg, Qos, QuotaSpec, Start, Subscription, Timestamp,
     };
 
     fn apply(machine: &mut Machine, command: Command) -> Reply {
         let batch =
             Batch { tenure: machine.tenure(), stamp: Timestamp(1), commands: vec![command] };
         machine.apply_batch(machine.applied() + 1, &batch).remove(0)
+    }
+
+    #[test]
+    fn a_quick_repeat_gets_its_own_row_if_events_may_have_come_in_between() {
+        let purge = |time_ms, next_seq| {
+            let (action, channel) = ("proxy purge", "shop".into());
+            Removal { index: time_ms, time_ms, action, channel, proxy: None, next_seq }
+        };
+        assert!(purge(999, Some(51)).continues(&purge(0, Some(51))));
+        assert!(!purge(1000, Some(51)).continues(&purge(0, Some(51))));
+        assert!(!purge(10, Some(61)).continues(&purge(0, Some(51))));
+        assert!(!purge(10, None).continues(&purge(0, None)));
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub enum Archive {
     Show {
         #[command(flatten)]
         place: ArchivePlace,
-        /// Also list the purges, seeks and removals within a minute of this time (-10m,
+        /// Also list the commands that can have removed events within a minute of this time (-10m,
         /// 2027-01-31T12:00:00Z), each with its log index.
         #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = date)]
         around: Option<u64>,
