@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::output::{Format, escape};
 use crate::client::AdminError;
-use crate::types::{Code, Rejection, advice};
+use crate::types::{Cause, Code, Rejection, advice};
 
 /// The code of a usage error that has none of its own.
 pub const USAGE: &str = "usage";
@@ -53,6 +53,7 @@ pub struct Failure {
     pub pointer: Option<String>,
     pub hint: String,
     pub retryable: bool,
+    pub cause: Option<Box<Cause>>,
 }
 
 impl Failure {
@@ -65,6 +66,7 @@ impl Failure {
             pointer: None,
             hint: "add `--help` to the command to see its arguments".into(),
             retryable: false,
+            cause: None,
         }
     }
 
@@ -101,6 +103,7 @@ impl Failure {
             )
             .into(),
             retryable: true,
+            cause: None,
         }
     }
 
@@ -129,6 +132,9 @@ impl Failure {
         if let Some(pointer) = &self.pointer {
             error["pointer"] = json!(pointer);
         }
+        if let Some(cause) = &self.cause {
+            error["cause"] = json!(cause);
+        }
         json!({"error": error})
     }
 }
@@ -142,6 +148,7 @@ impl From<Rejection> for Failure {
             pointer: None,
             hint: rejection.hint,
             retryable: rejection.code.retryable(),
+            cause: rejection.cause,
         }
     }
 }
@@ -159,6 +166,7 @@ impl From<AdminError> for Failure {
                 hint: concat!("check with ", advice!(status), " whether the change took effect")
                     .into(),
                 retryable: false,
+                cause: None,
             },
         }
     }
@@ -173,6 +181,7 @@ impl From<anyhow::Error> for Failure {
             pointer: None,
             hint: String::new(),
             retryable: false,
+            cause: None,
         }
     }
 }
@@ -180,5 +189,19 @@ impl From<anyhow::Error> for Failure {
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Failure {
         Failure::from(anyhow::Error::from(error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Name;
+
+    #[test]
+    fn the_json_of_a_rejection_has_its_cause() {
+        let rejection = Cause::UnknownUser { name: Name::new("ada").unwrap() }.rejection();
+        let cause = json!({"kind": "unknown_user", "name": "ada"});
+        assert_eq!(Failure::from(rejection).to_json()["error"]["cause"], cause);
+        assert_eq!(Failure::usage("wrong").to_json()["error"].get("cause"), None);
     }
 }

@@ -18,6 +18,7 @@ pub fn unconfirmed() -> Failure {
         message: "the cluster did not confirm the acknowledgements in time".into(),
         hint: "whether they took effect is unknown; events may be delivered again".into(),
         pointer: None,
+        cause: None,
         retryable: true,
     }
 }
