@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::filters::steps::{fails, publish, run, until};
-use crate::support::{Cluster, secured_cluster};
+use crate::support::{Cluster, both, secured_cluster};
 
 const SECRET: &str = "private-note";
 
@@ -140,4 +140,16 @@ async fn the_runbook_erases_a_person_from_backups_and_from_the_files_of_every_no
     assert_eq!(run(&cluster, "keys get orders other-1").await[0]["seq"], 2);
     assert_eq!(run(&cluster, "subjects ls invoices").await.len(), 1);
     cluster.audit().await;
+}
+
+#[tokio::test]
+async fn the_filter_that_a_failed_erasure_suggests_finds_the_event() {
+    let cluster = secured_cluster(1, "").await;
+    for line in ["channel create shop", "pub shop text", r#"pub shop {"customer":"c-17"}"#] {
+        must(&cluster, line).await;
+    }
+    let erase = |filter| ["events", "erase", "shop", "--dry-run", "--filter", filter];
+    let refusal = both(&cluster.run(&erase("data.customer = 'c-17'")).await);
+    let suggested = refusal.rsplit('"').nth(1).expect(&refusal);
+    assert_eq!(cluster.lines(&erase(suggested)).await[0]["erased"], 1, "{refusal}");
 }

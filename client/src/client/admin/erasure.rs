@@ -63,7 +63,7 @@ impl Erased {
             self.filter_errors.count, error.seq, error.message
         );
         Err(Rejection::new(Code::BadRequest, message).hint(
-            "repeat it with a filter that holds or not for each event, such as \"EXISTS customer AND customer = 'c-17'\"",
+            "repeat it with a filter that holds or not for each event, such as \"EXISTS data.customer AND data.customer = 'c-17'\"",
         ))
     }
 
