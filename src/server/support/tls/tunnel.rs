@@ -12,8 +12,8 @@ use crate::support::http_client::{Connector, cause};
 use crate::transport::{Net, TcpNet};
 use crate::types::WebhookUrl;
 
-const REFUSED: &str = "it must allow CONNECT to this host and port, and if it needs a password, \
-                       write USER:PASSWORD@ into bridge_http_proxy";
+const REFUSED: &str = "the other cluster must be up, the proxy must allow CONNECT to this host and port, \
+                       and if it needs a password, write USER:PASSWORD@ into bridge_http_proxy";
 
 /// The setting `bridge_http_proxy`.
 #[derive(Debug, Clone)]
