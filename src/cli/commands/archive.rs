@@ -136,7 +136,7 @@ fn removals_text(removals: &[Removal], around: u64) -> String {
     }
     let mut table =
         output::table(&["time", "index", "command", "channel", "proxy", "restore before it"]);
-    for Removal { index, time_ms, action, channel, proxy } in removals {
+    for Removal { index, time_ms, action, channel, proxy, .. } in removals {
         table.add_row([
             date_text(*time_ms),
             index.to_string(),
