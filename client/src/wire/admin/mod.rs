@@ -1,7 +1,7 @@
 //! The admin protocol: a tarpc service with JSON messages, for inspecting and changing a cluster.
 //!
 //! An admin connection begins with the usual hello ([`Service::Admin`](super::Service::Admin)).
-//! Both sides then pass the byte stream to [`client_transport`] or [`server_transport`]. Each
+//! Both sides then pass the byte stream to `client_transport` or `server_transport`. Each
 //! message is a big-endian `u32` length, as in tarpc's codec, followed by JSON. A long answer is
 //! sent in pages.
 //!
