@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use aqueduct::unstable::types::{Event, EventBytes, Interest, OnFilterError, Subscription, Value};
 use aqueduct::unstable::filter::{Filter, Origin, Subject};
 use aqueduct::unstable::fuzz::{Members, Selector, SelectorSet};
+use aqueduct::unstable::types::{Event, EventBytes, Interest, OnFilterError, Subscription, Value};
 use bytes::Bytes;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
