@@ -72,7 +72,7 @@ impl Source {
                 .hint("split it into several files, such as one for each team"));
         }
         let text = text::decode(&bytes)
-            .map_err(|error| Failure::usage(format!("{name}: {error}")).hint(NotText::HINT))?;
+            .map_err(|error| Failure::usage(format!("{name}, {error}")).hint(NotText::HINT))?;
         // Files that were joined have a byte order mark each.
         let text = text.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{feff}", "\n");
         Ok(Source { name, text, directory: PathBuf::new() })

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use super::model::{Cluster, Definition, Definitions, Key, Kind, Scope, Settings};
 use super::source::{Fault, Source};
 use super::{check, delta, diff, parse, plan, render, trial};
+use crate::support::exit::Failure;
 use crate::types::{Domain, Level, Name, Qos, QosKey, Timestamp, UserRole};
 
 const EVERYTHING: &str = include_str!("tests/everything.toml");
@@ -83,6 +84,8 @@ fn endless_input_and_other_encodings_are_refused() {
     let mut latin: &[u8] = b"[channels.a]\nlabels.owner = 'Zo\xeb'";
     let refused = Source::of(Path::new("file"), &mut latin).err().unwrap();
     assert!(refused.message.contains("line 2"), "{refused:?}");
+    let zero = Source::of(Path::new("file"), &mut &b"# a\n\0"[..]).err().unwrap();
+    assert!(zero.message.starts_with("file, line 2 "), "{zero:?}");
     let unmarked = Vec::from_iter(EVERYTHING.encode_utf16().flat_map(u16::to_le_bytes));
     let refused = Source::of(Path::new("file"), &mut &unmarked[..]).err().unwrap();
     assert!(refused.message.contains("byte order mark"), "{refused:?}");
@@ -171,9 +174,10 @@ proptest! {
     fn a_damaged_file_is_taken_or_refused_with_its_line(at in 0..EVERYTHING.len(), noise in any_text()) {
         let mut text = format!("# damaged\n{EVERYTHING}");
         text.insert_str(text.floor_char_boundary(at + 10), &noise);
-        let damaged = source(text.as_bytes());
-        if let Err(fault) = dry_run(&cluster(""), &damaged.text, false) {
-            let message = damaged.failure(fault).message;
+        let outcome = Source::of(Path::new("file"), &mut text.as_bytes()).and_then(|damaged| {
+            dry_run(&cluster(""), &damaged.text, false).map_err(|fault| damaged.failure(fault))
+        });
+        if let Err(Failure { message, .. }) = outcome {
             prop_assert!(message.starts_with("file, line "), "{}", message);
         }
     }
