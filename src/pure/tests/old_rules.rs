@@ -75,7 +75,7 @@ fn a_log_of_each_old_level_gives_the_states_of_its_release() {
     }
 }
 
-/// `scripts/mutants` runs it.
+/// `scripts/check` runs it in a build of its own.
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn without_any_one_old_rule_a_stored_log_gives_another_state() {

@@ -50,16 +50,14 @@ fn syntax(text: &str, error: &toml::de::Error) -> Fault {
     let at = error.span().map(|span| text.floor_char_boundary(span.start));
     let start = text[..at.unwrap_or(0)].rfind('\n').map_or(0, |at| at + 1);
     let line = text[start..].lines().next().unwrap_or_default();
-    let hint = if error.message().contains("duplicate") {
-        "remove one of the two, or join them"
-    } else if line.contains(['\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}']) {
+    let hint = if line.contains(['\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}']) {
         "replace the curly quotes with straight ones"
     } else if line.contains(|c: char| c.is_whitespace() && !c.is_ascii()) {
         "replace the no-break space with a plain one"
     } else if line.contains('\\') {
         "put a text with backslashes in single quotes"
     } else {
-        "write TOML: [headings], and KEY = VALUE with texts, sizes and durations in quotes"
+        "write TOML: [headings], and KEY = VALUE with texts, sizes and durations in quotes, each once"
     };
     Fault::new(at, error.message(), hint)
 }
