@@ -11,7 +11,7 @@ use super::codec::{Encoded, WireError, put_head, take_head, whole_head};
 use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_token, limits};
 
 /// The newest protocol version that this build speaks.
-pub const PROTOCOL_VERSION: u16 = 18;
+pub const PROTOCOL_VERSION: u16 = 19;
 /// The oldest protocol version that this build speaks: that of the release before it.
 pub const PROTOCOL_VERSION_MIN: u16 = 18;
 

@@ -24,6 +24,8 @@ pub enum ProtocolLevel {
     V17,
     /// The level of protocol 18.
     V18,
+    /// The level of protocol 19.
+    V19,
 }
 
 impl ProtocolLevel {
@@ -37,6 +39,7 @@ impl ProtocolLevel {
             ProtocolLevel::V16 => 16,
             ProtocolLevel::V17 => 17,
             ProtocolLevel::V18 => 18,
+            ProtocolLevel::V19 => 19,
         }
     }
 }
@@ -48,7 +51,8 @@ impl Command {
         match self.since() {
             ..13 => ProtocolLevel::V12,
             13 => ProtocolLevel::V13,
-            18.. => ProtocolLevel::V18,
+            18 => ProtocolLevel::V18,
+            19.. => ProtocolLevel::V19,
             // The offset of the time is state of its own, and changes no rule.
             17.. if !matches!(self, Command::SetTimeBack { .. }) => ProtocolLevel::V17,
             16.. if !matches!(self, Command::SetTime { .. }) => ProtocolLevel::V16,
@@ -82,7 +86,7 @@ impl Machine {
     /// [`Machine::new`].
     pub fn at_newest_level() -> Machine {
         let mut machine = Machine::new();
-        machine.raise_level(ProtocolLevel::V18);
+        machine.raise_level(ProtocolLevel::V19);
         machine
     }
 

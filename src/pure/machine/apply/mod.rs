@@ -72,6 +72,10 @@ crate::machine::commands! { |machine, place|
         run: Ok(Reply::Done),
         since: 18, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
     }
+    BeginProtocol19 {} => {
+        run: Ok(Reply::Done),
+        since: 19, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
 }
 
 impl Machine {

@@ -621,6 +621,8 @@ pub enum Command {
         /// Whether they were chosen by their key, which `allow_erasure` permits.
         is_by_key: bool,
     },
+    /// From here on, older commands have the effects of protocol version 19.
+    BeginProtocol19,
 }
 }
 

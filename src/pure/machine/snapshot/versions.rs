@@ -303,4 +303,14 @@ pub(super) const SECTIONS: &[Section] = &[
             Ok(())
         },
     },
+    // The level is 19. Every later version needs that level, so the section is empty.
+    Section {
+        version: 40,
+        is_needed: |machine| machine.has_reached(ProtocolLevel::V19),
+        write: |_, _| {},
+        read: |machine, _| {
+            machine.level = ProtocolLevel::V19;
+            Ok(())
+        },
+    },
 ];

@@ -546,7 +546,8 @@ impl Model {
             Command::ChangeUserWithRead { .. }
             | Command::Redefine(_)
             | Command::BeginProtocol17
-            | Command::BeginProtocol18 => {
+            | Command::BeginProtocol18
+            | Command::BeginProtocol19 => {
                 unreachable!("`redefine.rs` tests it")
             }
             Command::SealPage { .. }
