@@ -47,6 +47,10 @@ pub enum Pressure {
     Ids,
     /// They are consumed.
     LargeEvents,
+    /// They wait for a first proxy, until the channel gets a limit on its history.
+    Unconsumed,
+    /// A filter fails on them, so the dead letters reach their limit and the rest stays pending. All are dropped.
+    DeadLetters,
 }
 
 impl Pressure {
@@ -56,6 +60,8 @@ impl Pressure {
             Pressure::History => &["history"],
             Pressure::Ids => &["ids", "ids-2", "ids-3", "ids-4"],
             Pressure::LargeEvents => &["large"],
+            Pressure::Unconsumed => &["unconsumed"],
+            Pressure::DeadLetters => &["failing"],
         }
     }
 
@@ -69,17 +75,23 @@ impl Pressure {
             Pressure::Backlog | Pressure::LargeEvents => {
                 "history_events=100,max_queue_bytes=4GiB".into()
             }
+            Pressure::Unconsumed | Pressure::DeadLetters => "max_queue_bytes=4GiB".into(),
         };
         run(testbed, &format!("channel create {channel} --qos {qos}")).await?;
-        if matches!(self, Pressure::Backlog | Pressure::LargeEvents) {
-            run(testbed, &format!("proxy create {channel} {channel}-workers")).await?;
+        let proxy = format!("proxy create {channel} {channel}-workers");
+        match self {
+            Pressure::Backlog | Pressure::LargeEvents => run(testbed, &proxy).await,
+            Pressure::DeadLetters => run(testbed, &format!("{proxy} --filter data.total>1")).await,
+            Pressure::History | Pressure::Ids | Pressure::Unconsumed => Ok(()),
         }
-        Ok(())
     }
 
     async fn burst(self, lane: &Publisher) -> Result<()> {
         let (count, size) = match self {
-            Pressure::Backlog | Pressure::History => (10_000, 1000),
+            Pressure::Backlog
+            | Pressure::History
+            | Pressure::Unconsumed
+            | Pressure::DeadLetters => (10_000, 1000),
             Pressure::Ids => (50_000, 1),
             Pressure::LargeEvents => (40, 256 << 10),
         };
@@ -89,6 +101,9 @@ impl Pressure {
             let event = match self {
                 Pressure::Ids => event.with_id(fastrand::u64(..)),
                 Pressure::History => event.with_key(fastrand::u16(..)),
+                Pressure::DeadLetters => {
+                    Event::of_body(format!(r#"{{"total":"{}"}}"#, "x".repeat(size)))
+                }
                 _ => event,
             };
             last = Some(lane.send(event.encode()?).await?);
@@ -139,6 +154,13 @@ impl Pressure {
             }
             Pressure::LargeEvents => {
                 run(testbed, "sub large --name large-workers --until now --raw").await
+            }
+            Pressure::Unconsumed => {
+                run(testbed, "qos set unconsumed history_events=100 --yes").await
+            }
+            Pressure::DeadLetters => {
+                run(testbed, "proxy purge failing failing-workers --yes").await?;
+                run(testbed, "dead drop failing --all --yes").await
             }
         }
     }

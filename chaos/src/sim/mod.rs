@@ -17,6 +17,7 @@ mod command;
 mod control;
 pub mod coverage;
 mod damage;
+mod defaults;
 mod disk_witness;
 mod edits;
 mod env;

@@ -12,7 +12,7 @@ use super::pages::{Unloadable, with_pages_loaded};
 use super::properties::diverted_letters;
 use super::unique;
 use crate::history::{DropReason, Ending, NodeView, What, body};
-use crate::workloads::{cancellations, keys, once, versions};
+use crate::workloads::{cancellations, defaults, keys, once, versions};
 
 /// Bytes of log looked at in one go.
 const LOOK_BYTES: usize = 1 << 20;
@@ -97,7 +97,9 @@ impl Cluster {
             let name = |machine: &Machine| {
                 let proxy = machine.proxy(proxy)?;
                 let channel = machine.channel(proxy.channel())?.name();
-                (!unique::has_channel(channel.as_str())).then(|| proxy.name().to_string())
+                let has_own_judge = unique::has_channel(channel.as_str())
+                    || defaults::has_channel(channel.as_str());
+                (!has_own_judge).then(|| proxy.name().to_string())
             };
             let Some(consumer) = replica.read(name) else { continue };
             let what = match cause {
@@ -174,7 +176,9 @@ impl Cluster {
                 Ok(_) if channel == cancellations::CHANNEL || unique::has_channel(&channel) => {
                     continue;
                 }
-                Ok(_) if channel == versions::CHANNEL => continue,
+                Ok(_) if channel == versions::CHANNEL || defaults::has_channel(&channel) => {
+                    continue;
+                }
                 Ok(payload) => {
                     let body = &payload.event.body();
                     (body::event(body), body::digest(body), None)

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::defaults::leave_only_defaults;
 use super::filters::add_filters;
 use super::link_profile::LinkProfile;
 use super::lone_supplier::leave_one_supplier;
@@ -313,6 +314,7 @@ pub fn draw(seed: u64) -> Plan {
         add_quotas,
         leave_one_supplier,
         add_sealing,
+        leave_only_defaults,
     ];
     additions.into_iter().fold(plan, |plan, add| add(plan))
 }

@@ -58,6 +58,7 @@ const NUMBERS: &[(&str, f64, f64)] = &[
     ("max_in_flight", 1.0, 4_096.0),
     ("history_events", 0.0, 1e6),
     ("start_delay_ms", 0.0, 1_000.0),
+    ("burst", 0.0, 20_000.0),
     ("head_start_ms", 0.0, 70_000.0),
     ("credit", 1.0, 4_096.0),
     ("behaviour.nack", 0.0, 1.0),
@@ -83,7 +84,7 @@ const NUMBERS: &[(&str, f64, f64)] = &[
 const LENGTHS: &[(&str, usize, usize)] = &[
     ("clusters", 2, 201),
     ("suppliers", 1, 16),
-    ("consumers", 1, 16),
+    ("consumers", 0, 16),
     ("listeners", 0, 16),
     ("steps", 0, 1_000),
 ];
@@ -211,7 +212,6 @@ mod tests {
             ("/load/consumers/0/ack_wait_ms", 60_000.into(), "is 60000; 100 to 3000"),
             ("/load/consumers/1/behaviour/hold", 0.5.into(), "is 60000; 100 to 3000"),
             ("/load/suppliers", Value::Array(vec![]), "load.suppliers has 0 entries; 1 to 16"),
-            ("/load/consumers", Value::Array(vec![]), "load.consumers has 0 entries"),
             ("/cluster/drift_ppm", Value::Array(vec![]), "drift_ppm has 0 values"),
             ("/cluster/drift_ppm/1", 200_000.into(), "drift_ppm[1] is 200000"),
             ("/weather", serde_json::json!({"rain": 1}), "unknown field `rain`"),

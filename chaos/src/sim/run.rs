@@ -264,6 +264,7 @@ async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::
     running.begin_once(&admin).await?;
     running.begin_cancellations(&admin).await?;
     running.begin_versions(&admin).await?;
+    running.begin_defaults(&admin).await?;
     Ok(running)
 }
 

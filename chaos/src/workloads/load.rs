@@ -36,6 +36,9 @@ pub struct Load {
     /// Whether the workload of [`super::versions`] runs too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub versions: bool,
+    /// The workload of [`super::defaults`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub defaults: Option<super::defaults::DefaultsSpec>,
     /// Whether a real run has a hung job, a failing job and poison jobs too.
     #[serde(skip)]
     pub bad_jobs: bool,
@@ -65,6 +68,7 @@ impl Default for Load {
             once: false,
             cancellations: false,
             versions: false,
+            defaults: None,
             bad_jobs: false,
             replay: false,
             patience: ClientTimeouts::default(),

@@ -11,6 +11,7 @@
 //!   once            a pipeline of transactions, a schedule, and writers and readers of subjects
 //!   cancellations   a supplier and workers that cancel jobs
 //!   versions        writers that race with expected versions, read keys and erase them
+//!   defaults        a supplier and late workers that set no property
 //!   bad_jobs        a hung job, a failing job and poison jobs; real runs only
 //!   replay          a subscriber that reads the whole history again and again
 //!   dead letters    read after everything is settled
@@ -37,6 +38,7 @@ mod bad_jobs;
 pub mod cancellations;
 mod consumer;
 mod dead_letters;
+pub mod defaults;
 mod http;
 mod journal;
 pub mod keys;

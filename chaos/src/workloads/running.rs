@@ -17,6 +17,7 @@ use super::actor::{Actor, LoadPhase};
 use super::attachment::Attachment;
 use super::cancellations::{self, Call, CancelAdmin, JobActor};
 use super::consumer::ConsumerClient;
+use super::defaults::{self, DefaultsSpec, OrderActor, Seen};
 use super::http::{HttpPuller, HttpSupplier, Nodes, Receiver};
 use super::keys::{self, KeysSpec};
 use super::listener::Listener;
@@ -52,6 +53,8 @@ pub struct Running<N, E> {
     job_calls: Arc<Mutex<Vec<Call>>>,
     /// What the writers of [`versions`] have done. Each has a reference until its last call is answered.
     key_calls: Arc<Mutex<Vec<versions::Call>>>,
+    /// What the actors of [`defaults`] have seen.
+    orders: Arc<Mutex<Vec<Seen>>>,
 }
 
 impl<N, E> Drop for Running<N, E> {
@@ -101,6 +104,7 @@ impl Load {
             asks: Arc::default(),
             job_calls: Arc::default(),
             key_calls: Arc::default(),
+            orders: Arc::default(),
         };
         running.prepare().await?;
         running.record_filters();
@@ -341,6 +345,25 @@ impl<N: Net, E: Runtime> Running<N, E> {
         Ok(())
     }
 
+    /// Starts the workload of [`defaults`], if the load has it.
+    ///
+    /// # Errors
+    /// Its channel cannot be created.
+    pub async fn begin_defaults<A: OnceAdmin>(&self, admin: &Arc<A>) -> anyhow::Result<()> {
+        let Some(spec) = self.load.defaults else { return Ok(()) };
+        admin.create_channel(&Name::new(defaults::CHANNEL)?, Qos::default()).await?;
+        self.spawn_in(&self.suppliers, self.order_actor("supplier", spec).supply());
+        for worker in ["1", "2"] {
+            self.spawn(self.order_actor(worker, spec).work());
+        }
+        Ok(())
+    }
+
+    fn order_actor(&self, name: &str, spec: DefaultsSpec) -> OrderActor<N, E> {
+        let actor = self.actor(format!("{}/{name}", defaults::CHANNEL));
+        OrderActor { actor, spec, seen: self.orders.clone() }
+    }
+
     /// Lets the operator of the load begin, if it has one.
     pub fn operate<H: Control>(&self, control: &Arc<H>) {
         if let Some(spec) = self.load.operator.clone() {
@@ -395,6 +418,9 @@ impl<N: Net, E: Runtime> Running<N, E> {
                     if let Some(events) = versions::events(&view) {
                         versions::record_verdict(&self.key_calls.lock(), events, &*recorder);
                     }
+                    if let Some(spec) = self.load.defaults {
+                        self.judge_orders(spec, &view).await;
+                    }
                     if self.load.replay {
                         replay::finish(self.actor("replay".into()), &view).await;
                     }
@@ -412,7 +438,8 @@ impl<N: Net, E: Runtime> Running<N, E> {
     /// Reads the dead letters. The invariants detect unread ones by comparing counts.
     async fn read_dead_letters(&self, view: &ClusterView) {
         let (env, recorder) = (&self.world.env, &*self.world.recorder);
-        for channel in view.channels.iter().filter(|channel| dead_letters::has_any(channel)) {
+        let recorded = view.channels.iter().filter(|channel| !defaults::has_channel(&channel.name));
+        for channel in recorded.filter(|channel| dead_letters::has_any(channel)) {
             let reading = async {
                 let client = self.world.client("coroner", &self.load.patience).await?;
                 let read = dead_letters::read(&client, channel, recorder).await;
@@ -444,7 +471,28 @@ impl<N: Net, E: Runtime> Running<N, E> {
         }
     }
 
+    /// Reads the dead letters of [`defaults`], and judges that workload.
+    async fn judge_orders(&self, spec: DefaultsSpec, view: &ClusterView) {
+        let reader = self.order_actor("letters", spec);
+        let reading = async {
+            let client = reader.actor.client(LoadPhase::Stop).await.context("connect")?;
+            defaults::read_letters(&reader, &client, view).await
+        };
+        let read = tokio::select! {
+            biased;
+            read = reading => read,
+            () = self.world.env.sleep(READ_MAX) => Err(anyhow::anyhow!("no answer")),
+        };
+        let verdict = read
+            .context("read the dead letters")
+            .and_then(|()| defaults::judge(&self.orders.lock()));
+        super::record_verdict(defaults::INVARIANT, verdict, &*self.world.recorder);
+    }
+
     fn is_drained(&self, view: &ClusterView) -> bool {
+        if self.load.defaults.is_some() && !defaults::is_drained(view) {
+            return false;
+        }
         let keyed = self.load.keys.map(KeysSpec::consumers);
         let stages = pipeline::stages().map(|(spec, _)| spec);
         let stages = stages.iter().filter(|_| self.load.once);

@@ -8,6 +8,7 @@ use crate::faults::pause::Pause;
 use crate::faults::rolling_restart::RollingRestart;
 use crate::faults::target::Target;
 use crate::scenarios::{Plan, Scenario, TestbedNeeds};
+use crate::workloads::defaults::DefaultsSpec;
 use crate::workloads::{ConsumerSpec, Load, Mode, Span, SupplierSpec};
 
 pub const ALL: &[Scenario] = &[
@@ -90,6 +91,32 @@ pub const ALL: &[Scenario] = &[
             ("cancelled_delayed", 1),
             ("cancelled_running", 1),
             ("jobs_not_cancelled", 10),
+        ],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "default-settings",
+        guards: "with nothing but default settings, and workers that start after 12,000 orders and a \
+                 failover, every acknowledged order that they select is handled or a dead letter",
+        load: |_| Load {
+            suppliers: vec![SupplierSpec { rate: 30, ..SupplierSpec::default() }],
+            consumers: Vec::new(),
+            defaults: Some(DefaultsSpec { burst: 12_000, late_ms: 15_000 }),
+            ..Load::default()
+        },
+        plan: |_| {
+            let faults = [
+                (kill(Target::Leader), Span::ms(300, 1_500)),
+                (Fault::Pause(Pause { whom: Target::Leader }), Span::ms(3_000, 4_000)),
+            ];
+            Plan::of(Span::ms(1_500, 3_000), faults)
+        },
+        required: &[
+            ("fault:kill(leader)", 1),
+            ("fault:pause(leader)", 1),
+            ("orders_kept_for_the_first_proxy", 9_000),
+            ("orders_unjudged", 1),
+            ("reused_ids_refused", 1),
         ],
         ..DEFAULT
     },

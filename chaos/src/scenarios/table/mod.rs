@@ -122,7 +122,8 @@ mod tests {
             };
             assert_eq!(drawn(7), drawn(7), "{name}");
             let (load, plan) = drawn(7);
-            assert!(!load.suppliers.is_empty() && !load.consumers.is_empty(), "{name}");
+            let has_consumers = !load.consumers.is_empty() || load.defaults.is_some();
+            assert!(!load.suppliers.is_empty() && has_consumers, "{name}");
             let idle = plan.rounds.is_empty();
             assert!(!idle || !scenario.required.is_empty(), "{name} does nothing and asks nothing");
         }

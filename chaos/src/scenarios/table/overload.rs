@@ -52,8 +52,9 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "pressure",
-        guards: "a backlog, a history, ids and large events each fill the nodes, and go: publishes \
-                 resume within 30 s although a few events survive, and idle nodes write next to nothing",
+        guards: "a backlog, a history, ids, large events, events without a proxy and dead letters each fill \
+                 the nodes, and go: publishes resume within 30 s although a few events survive, \
+                 and idle nodes write next to nothing",
         testbed: TestbedNeeds {
             disks: DiskKind::Auto,
             disk_bytes: 1 << 30,
@@ -62,7 +63,7 @@ pub const ALL: &[Scenario] = &[
                      event_records_max = 16384\n",
             ..PLAIN
         },
-        seconds: 480,
+        seconds: 720,
         load: |_| {
             // The suppliers end early, so that the cluster can be idle.
             let mut load = steady(100);
@@ -70,9 +71,16 @@ pub const ALL: &[Scenario] = &[
             load
         },
         plan: |_| {
-            let all = [Pressure::Ids, Pressure::LargeEvents, Pressure::History, Pressure::Backlog];
+            let all = [
+                Pressure::Ids,
+                Pressure::LargeEvents,
+                Pressure::Unconsumed,
+                Pressure::DeadLetters,
+                Pressure::History,
+                Pressure::Backlog,
+            ];
             Plan::of(Span::ms(0, 0), all.map(|one| (Fault::Pressure(one), Span::ms(0, 0))))
-                .at_most(4)
+                .at_most(6)
         },
         rules: |rules| rules.rss_bytes_max = 256 << 20,
         required: &[("fault:pressure(backlog)", 1)],
