@@ -1,4 +1,4 @@
-//! How many ids a channel remembers, on real nodes.
+//! What a channel does with ids, and how many it remembers, on real nodes.
 
 use std::ops::Range;
 
@@ -59,15 +59,40 @@ async fn ids_beyond_the_limit_are_forgotten_and_counted() {
 }
 
 #[tokio::test]
-async fn a_channel_that_is_busy_over_http_remembers_more_ids() {
+async fn another_event_under_a_known_id_is_refused_unless_its_sender_cannot_be_changed() {
     let cluster = cluster(1, &[]).await;
-    let http = first_node(&cluster);
-    let limit = async || http.get("/v1/channels/default/dedup").await.json(200)["ids_max"].clone();
-    assert_eq!(repeats(&http, 0..999).await, 0);
-    assert_eq!(limit().await, 10_000);
-    assert_eq!(repeats(&http, 999..12_000).await, 0);
-    assert_eq!(repeats(&http, 0..1000).await, 1000);
-    assert_eq!(limit().await, 1_000_000);
+    let events = "/v1/channels/default/events";
+    let http = first_node(&cluster).header("content-type", "application/cloudevents-batch+json");
+    let event = |id: &str, kind: &str| json!({"specversion": "1.0", "id": id, "source": "/s", "type": kind});
+    let batch =
+        json!([event("1", "placed"), event("1", "paid"), event("2", "paid"), event("1", "placed")]);
+    let answer = http.send("POST", events, batch.to_string()).await.json(409);
+    let results = &answer["results"];
+    assert_eq!(results[1]["error"]["cause"], json!({"kind": "id_conflict", "seq": 1}), "{answer}");
+    assert_eq!([&results[2]["seq"], &results[3]["seq"]], [2, 1], "{answer}");
+    let answer =
+        http.send("POST", events, json!([event("2", "placed")]).to_string()).await.json(409);
+    assert_eq!(answer["error"]["code"], "id_conflict");
+
+    let hook = first_node(&cluster).header("content-type", "text/plain").header("x-delivery", "7");
+    for (body, is_duplicate) in [("first", false), ("second", true)] {
+        let answer =
+            hook.send("POST", &format!("{events}?id_header=x-delivery"), body.to_string()).await;
+        assert_eq!(answer.json(200)["accepted"], json!([{"seq": 3, "duplicate": is_duplicate}]));
+    }
+    let refused = cluster.run(&["pub", "default", "third", "--id", "7"]).await;
+    assert!(!refused.status.success() && both(&refused).contains("event 3, which is stored"));
+}
+
+#[tokio::test]
+async fn a_cancelled_job_can_be_enqueued_again_under_its_id() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w"]).await;
+    for seq in 1..=2 {
+        let accepted = cluster.lines(&["pub", "default", "x", "--id", "7"]).await.remove(0);
+        assert_eq!((&accepted["seq"], &accepted["duplicate"]), (&json!(seq), &json!(false)));
+        cluster.lines(&["jobs", "cancel", "default", "w", "--id", "7"]).await;
+    }
 }
 
 #[tokio::test]

@@ -153,19 +153,24 @@ async fn every_kind_is_created_changed_and_removed_as_its_export_shows() {
 }
 
 #[tokio::test]
-async fn apply_warns_of_a_property_without_effect_and_prunes_a_proxy() {
+async fn apply_refuses_a_property_without_effect_and_prunes_a_proxy() {
     let cluster = secured_cluster(1, "").await;
     let path = cluster.path("w.toml").display().to_string();
-    // A slow lookup gives no warning, so it gets further chances.
-    for weight in 2.. {
-        let text = format!("channels.default.proxies.w.qos.scheduling_weight = {weight}");
-        write(&cluster, "w.toml", &text);
-        let said = both(&cluster.run(&["apply", &path]).await);
-        if said.contains("scheduling_weight has no effect") {
-            break;
-        }
-        assert!(weight < 10, "{said}");
-    }
+    let weight = "channels.default.proxies.w.qos.scheduling_weight = 2";
+    write(&cluster, "w.toml", weight);
+    let output = cluster.run(&["apply", &path]).await;
+    assert!(
+        !output.status.success() && both(&output).contains("is not weighted"),
+        "{}",
+        both(&output)
+    );
+    write(
+        &cluster,
+        "w.toml",
+        &format!("{weight}\nchannels.default.qos.scheduling_policy = 'weighted'"),
+    );
+    run(&cluster, &format!("apply {path}"), 0).await;
+    run(&cluster, "qos unset default scheduling_policy", 0).await;
     run(&cluster, "apply - --prune --yes", 0).await;
     assert_eq!(run(&cluster, "export", 0).await, "");
 }

@@ -84,7 +84,7 @@ async fn each_outcome_is_explained_after_a_failover_too() {
         "typed --type refund",
         r#"broken --filter "weight > 1""#,
         r#"edited --filter "region = 'eu'""#,
-        "impatient --qos timeout=1",
+        "impatient --qos timeout=1ms",
         "small --qos max_events_per_consumer=2",
         "failing",
         "purged",

@@ -189,23 +189,22 @@ async fn an_agent_reports_and_relays_when_its_server_is_gone() {
 }
 
 #[tokio::test]
-async fn a_supplier_is_told_of_events_that_expire_on_arrival() {
+async fn an_event_whose_stop_time_has_passed_is_refused_and_its_lane_goes_on() {
     let cluster = cluster(1, &[]).await;
     let client = Client::connect(Options::new(cluster.local.servers())).await.unwrap();
     let publisher = client.publisher(Name::default_channel(), LaneChoice::Fresh).await.unwrap();
     let stopping = |stop_ms| Event { stop_ms, ..Event::of_body("x") };
     publisher.publish_all(&[0, u64::MAX].map(stopping)).await.unwrap();
+    let refused = publisher.publish(&stopping(5)).await.unwrap_err();
+    assert!(refused.rejection().message.contains("has passed"), "{refused}");
+    assert_eq!(publisher.publish(&stopping(0)).await.unwrap().seq, 3);
     assert_eq!(publisher.expired_on_arrival(), None);
-    publisher.publish_all(&[5, 0, 7, u64::MAX].map(stopping)).await.unwrap();
-    let expired = publisher.expired_on_arrival().expect("a report");
-    assert_eq!((expired.count, expired.last_sequence), (2, 5));
 
     let event = |id: &str, stop: &str| serde_json::json!({"specversion": "1.0", "id": id, "source": "/s", "type": "t", "aqstopms": stop});
     let batch = Value::from([event("1", "4000000000000"), event("2", "5")]).to_string();
     let http = Http::new(&cluster.local.http_addrs()[0]);
     let http = http.header("content-type", "application/cloudevents-batch+json");
-    let answer = http.send("POST", "/v1/channels/default/events", batch).await.json(200);
-    assert!(answer["accepted"][0]["expired"].is_null(), "{answer}");
-    let time = answer["accepted"][1]["expired"]["cluster_time_ms"].as_u64();
-    assert!(time >= Some(expired.cluster_time.0 / 1000), "{answer}");
+    let answer = http.send("POST", "/v1/channels/default/events", batch).await.json(409);
+    assert_eq!(answer["results"][0]["seq"], 4, "{answer}");
+    assert_eq!(answer["results"][1]["error"]["code"], "bad_request", "{answer}");
 }

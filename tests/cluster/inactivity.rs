@@ -20,7 +20,7 @@ fn has(status: &Value, name: &str) -> bool {
 async fn a_proxy_outlives_the_leader_while_it_is_used_and_ends_when_it_is_not() {
     let mut cluster = cluster(3, &[]).await;
     for name in ["used", "idle"] {
-        let qos = ["--qos", "inactivity_expiry=3000"];
+        let qos = ["--qos", "inactivity_expiry=3000ms"];
         cluster.lines(&[&["proxy", "create", "default", name][..], &qos].concat()).await;
     }
     cluster.lines(&["proxy", "create", "default", "stays"]).await;

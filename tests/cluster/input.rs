@@ -167,16 +167,20 @@ async fn serve_resumes_only_in_the_file_that_it_served() {
 }
 
 #[tokio::test]
-async fn events_that_can_only_expire_are_refused_or_warned_of() {
+async fn events_that_can_only_expire_are_refused() {
     let cluster = cluster(1, &[]).await;
-    cluster.lines(&["channel", "create", "brief", "--qos", "timeout=60000"]).await;
+    cluster.lines(&["channel", "create", "brief", "--qos", "timeout=1m"]).await;
     let in_seconds = cloud_event(1, r#""aqstopms":"1900000000""#);
     for (words, exit, says) in [
         (&["default", "x", "--stop-time", "1900000000"][..], 64, "1900000000000"),
-        (&["default", "x", "--stop-time", "2020-01-01T00:00:00Z"], 0, "has passed"),
-        (&["default", "x", "--start-time", "+1h", "--event-timeout", "1m"], 0, "after the timeout"),
-        (&["brief", "x", "--start-time", "+1h"], 0, "after the timeout"),
-        (&["default", "--cloud-event", &in_seconds], 0, "stop time is in 1970"),
+        (&["default", "x", "--stop-time", "2020-01-01T00:00:00Z"], 3, "has passed"),
+        (
+            &["default", "x", "--start-time", "+1h", "--event-timeout", "1m"],
+            1,
+            "expire undelivered",
+        ),
+        (&["brief", "x", "--start-time", "+1h"], 0, ""),
+        (&["default", "--cloud-event", &in_seconds], 3, "is in 1970"),
     ] {
         assert_says(&cluster.run(&[&["pub"], words].concat()).await, exit, says);
     }
@@ -265,7 +269,7 @@ async fn doubtful_arguments_are_warned_of_and_quoted_safely() {
     let cluster = cluster(1, &[]).await;
     for (words, exit, says) in [
         (&["pub", "default", "x", "--field", "a=1", "--field", "a=2"][..], 0, "'a' is given twice"),
-        (&["pub", "default", "x", "--stop-time", "-2h"], 0, "the stop time has passed"),
+        (&["pub", "default", "x", "--stop-time", "-2h"], 3, "the stop time has passed"),
         (&["pull", "default", "--type", "a,b", "--wait", "0"], 0, "repeat --type"),
         (&["pub", "\u{1b}[31m", "x"], 64, "invalid value"),
     ] {

@@ -179,9 +179,9 @@ async fn loss_protection_refuses_every_way_to_lose_events() {
     run(&cluster, "bridge add in --to 127.0.0.1:9 --import c --timeout 5", 0).await;
     fs::write(cluster.path("off.toml"), "[channels.c]\nqos = { history_events = 1 }\n").unwrap();
     for line in [
-        "qos set c history_age=14",
-        "qos set c history_age=14 --dry-run",
-        "qos set c loss_protection=false history_age=14",
+        "qos set c history_age=14ms",
+        "qos set c history_age=14ms --dry-run",
+        "qos set c loss_protection=false history_age=14ms",
         "qos set c --proxy p timeout=1s",
         "filter set c n=1 --proxy p",
         "quota set q --channels c --max-bytes 1",
@@ -196,7 +196,7 @@ async fn loss_protection_refuses_every_way_to_lose_events() {
         let refused = run(&cluster, line, 3).await;
         assert!(refused.contains("loss_protection=false"), "{line}: {refused}");
     }
-    run(&cluster, "qos validate c history_age=14", 1).await;
+    run(&cluster, "qos validate c history_age=14ms", 1).await;
     run(&cluster, "qos set c history_events=20000", 0).await;
     assert_eq!(pending(&cluster, "c").await, json!([9]));
     fs::write(cluster.path("lift.toml"), "[channels.c]\nqos = { history_events = 20000 }\n")

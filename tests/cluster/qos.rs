@@ -35,7 +35,7 @@ fn of<'a>(report: &'a Value, property: &str) -> (&'a Value, &'a str, &'a Value) 
 #[tokio::test]
 async fn quality_is_inherited_and_survives_the_leader() {
     let mut cluster = cluster(3, &[]).await;
-    let limits = "max_queue_length=5000,timeout=60000";
+    let limits = "max_queue_length=5000,timeout=60000ms";
     cluster.one(&["channel", "create", "orders", "--qos", limits]).await;
     let made = ["admin", "create", "orders", "fast", "--qos", "order_policy=priority"];
     assert_eq!(cluster.one(&made).await["qos"], json!({"order_policy": "priority"}));
@@ -57,7 +57,8 @@ async fn quality_is_inherited_and_survives_the_leader() {
     cluster.until("another leads", |s| s["leader"].as_u64().is_some_and(|l| l != killed)).await;
     let after = cluster.one(&get).await;
     assert_eq!(after["properties"], report["properties"]);
-    let words = ["qos", "set", "orders", "--admin", "fast", "order_policy=inherit", "timeout=100"];
+    let words =
+        ["qos", "set", "orders", "--admin", "fast", "order_policy=inherit", "timeout=100ms"];
     let set = cluster.one(&words).await;
     assert_eq!(set["cut"]["next_seq"], 1);
     assert!(set["cut"]["index"].as_u64() <= set["applied"].as_u64(), "{set:#}");
@@ -114,10 +115,10 @@ async fn what_cannot_be_is_told_before_it_is_asked_and_refused_after() {
 
     for (words, says) in [
         (vec!["qos", "get", "default", "--admin", "nobody"], "unknown_admin"),
-        (vec!["qos", "set", "default", "--proxy", "nobody", "timeout=1"], "unknown_proxy"),
+        (vec!["qos", "set", "default", "--proxy", "nobody", "timeout=1ms"], "unknown_proxy"),
         (vec!["qos", "validate", "nowhere"], "unknown_channel"),
         (vec!["proxy", "create", "default", "q", "--admin", "nobody"], "unknown_admin"),
-        (vec!["proxy", "create", "default", "p", "--qos", "timeout=1"], "proxy_exists"),
+        (vec!["proxy", "create", "default", "p", "--qos", "timeout=1ms"], "proxy_exists"),
         (vec!["sub", "default", "--name", "q", "--admin", "nobody"], "unknown_admin"),
         (vec!["admin", "create", "default", "default"], "admin_exists"),
         (vec!["admin", "rm", "default", "default"], "not_allowed"),
@@ -127,7 +128,7 @@ async fn what_cannot_be_is_told_before_it_is_asked_and_refused_after() {
         assert_eq!((code, &error["code"]), (3, &json!(says)), "{words:?}: {error:#}");
     }
 
-    let words = ["qos", "validate", "default", "--proxy", "p", "timeout=9", "max_queue_length=1"];
+    let words = ["qos", "validate", "default", "--proxy", "p", "timeout=9ms", "max_queue_length=1"];
     let output = cluster.run(&[&words[..], &["-o", "jsonl"]].concat()).await;
     assert_eq!(output.status.code(), Some(1), "{}", both(&output));
     let verdict = crate::support::json_lines(&output).remove(0);
@@ -189,7 +190,7 @@ async fn limits_of_delivery_and_history_change_while_they_are_used() {
     assert_eq!(cluster.lines(&pull).await.len(), 0);
     cluster.one(&set("max_in_flight=5")).await;
     // An ack wait holds for leases from then on.
-    cluster.one(&set("ack_wait=300")).await;
+    cluster.one(&set("ack_wait=300ms")).await;
     let third = cluster.lines(&pull).await;
     assert_eq!(crate::support::seqs(&third), [3, 4, 5].into());
     let words = ["pull", "jobs", "--name", "w", "--batch", "9", "--ack", "manual", "--wait", "20"];
@@ -210,7 +211,7 @@ async fn limits_of_delivery_and_history_change_while_they_are_used() {
     cluster.one(&["qos", "set", "jobs", "history_events=4"]).await;
     let status = cluster.status().await.expect("a status");
     assert_eq!(retained(&status), Some(4));
-    cluster.one(&["qos", "set", "jobs", "history_age=1000"]).await;
+    cluster.one(&["qos", "set", "jobs", "history_age=1000ms"]).await;
     cluster.until("the history is too old", |s| retained(s) == Some(0)).await;
     cluster.audit().await;
 }

@@ -67,7 +67,7 @@ async fn a_terminal_is_asked_before_pending_events_are_dropped() {
         "proxy subscribe c sqs other",
         "admin subscribe c group other",
         "qos set c --admin group max_events_per_consumer=6",
-        "qos set c --proxy sqs timeout=1",
+        "qos set c --proxy sqs timeout=1ms",
         "qos set c max_queue_length=2 reject_new_events=false",
     ] {
         let output = at_terminal(&cluster, line, "n").await;

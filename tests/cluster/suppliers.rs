@@ -56,6 +56,7 @@ async fn suppliers_inherit_wait_while_suspended_and_end_with_their_admin() {
     assert_eq!(acks[0]["sequence"], 2, "what was refused was not consumed: {acks:?}");
 
     cluster.lines(&["qos", "set", "default", "supplier_scheduling_policy=weighted"]).await;
+    cluster.lines(&["qos", "set", "default", "supplier_scheduling_policy=weighted"]).await;
     cluster.lines(&["qos", "set", "default", "--lane", "probe", "scheduling_weight=7"]).await;
     cluster.lines(&say("three")).await;
     let shown = cluster.lines(&["scheduler", "show", "default"]).await.remove(0);

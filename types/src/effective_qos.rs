@@ -1,7 +1,7 @@
 //! Effective QoS: the typed settings of a channel, proxy or lane after inheritance and defaults.
 
 use super::qos::{Qos, QosKey, QosSetting};
-use super::{OnFilterError, RedeliveryDelays, limits};
+use super::{OnFilterError, RedeliveryDelays, Timestamp, limits};
 
 /// The order in which a proxy delivers its events (`order_policy`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -139,6 +139,13 @@ impl ProxyQos {
             exclusive: value(QosKey::EXCLUSIVE_CONSUMER) != 0,
             inactivity_ms: value(QosKey::INACTIVITY_EXPIRY).unsigned_abs(),
         }
+    }
+
+    /// When the proxy's timeout ends for an event, if it has one. It counts from the event's start.
+    #[doc(hidden)]
+    pub fn timeout_end(&self, accepted: Timestamp, start: Timestamp) -> Option<Timestamp> {
+        let from = if self.start_time_supported { accepted.max(start) } else { accepted };
+        (self.timeout_ms > 0).then(|| from.plus_millis(self.timeout_ms))
     }
 
     /// Whether the proxy discards or expires events even while no consumer is attached.

@@ -206,6 +206,11 @@ pub(super) fn header_section(event: &[u8]) -> &[u8] {
     event.get(fixed..).and_then(|rest| rest.get(..length as usize)).unwrap_or_default()
 }
 
+/// The body of an encoded event; empty if the bytes end before it.
+pub(super) fn body_of(event: &[u8]) -> &[u8] {
+    event.get(fixed_len(event) + header_section(event).len()..).unwrap_or_default()
+}
+
 /// Refuses a domain or type name that is too long.
 fn check_type(of: TypeRef) -> Result<(), EventError> {
     let longest = of.domain.len().max(of.kind.len());

@@ -16,6 +16,7 @@ mod backoff;
 mod bridge;
 mod bridge_update;
 mod cloud_event;
+mod content_hash;
 mod dedup_key;
 mod delay;
 mod effective_qos;
@@ -110,6 +111,7 @@ pub mod unstable {
     pub use crate::cloud_event::attributes::is_reserved_attribute;
     pub use crate::cloud_event::data::Data as CloudData;
     pub use crate::cloud_event::json::split_cloud_event;
+    pub use crate::content_hash::{ContentHash, FIRST_ACCEPTED};
     pub use crate::node_trouble::NodeTrouble;
     pub use crate::order_key::read_key;
     pub use crate::qos::QosEntry;

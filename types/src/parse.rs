@@ -19,6 +19,10 @@ pub use self::moment::{Moment, moment};
 pub use self::position::{End, Position, end, position};
 pub use self::server::{Scheme, scheme, server};
 
+/// Unix times in seconds of the years 2001 to 2286. As milliseconds they are in early 1970.
+#[doc(hidden)]
+pub const UNIX_SECONDS: std::ops::Range<u64> = 1_000_000_000..10_000_000_000;
+
 /// The error for text that does not parse. Its message describes the expected syntax.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("'{}' is not {kind}: {advice}", text.escape_debug())]

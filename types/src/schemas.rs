@@ -55,6 +55,7 @@ schemas! {
         .property("resource", text("With `quota`: what is used up, such as `bytes`."))
         .property("max", count("With `quota`: the limit."))
         .property("behind", count("With `index_building`: how many events the index lacks."))
+        .property("seq", count("With `id_conflict`: the stored event that has the id."))
         .property("host", text("With `webhook_not_allowed`: the entry that `webhook_allow` lacks."))
         .description(Some("More about the reason for an error, where its code has several."));
 }

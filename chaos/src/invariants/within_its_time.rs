@@ -88,7 +88,7 @@ impl WithinItsTime {
         client.time = client.time.max(*accepted_us);
         let moment = Moment { tenure: *tenure, after: client.sent_after, before: record.at };
         let timeout = self.definitions.timeout(consumer, moment).filter(|ms| *ms > 0);
-        let timeout = timeout.map(|ms| accepted_us + ms * 1000);
+        let timeout = timeout.map(|ms| start.max(*accepted_us) + ms * 1000);
         let Some(end) = publish.asks.end_us(*accepted_us).into_iter().chain(timeout).min() else {
             return Ok(());
         };

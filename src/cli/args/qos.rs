@@ -5,9 +5,9 @@ use clap::{Args, Subcommand};
 
 use super::{NewWebhook, ProxyPurge, ProxySeek};
 use crate::support::values::{
-    BadSetting, property_change, property_text, property_value, proxy_property, start, type_pattern,
+    BadSetting, ack_wait, property_change, property_text, property_value, proxy_property, start,
+    type_pattern,
 };
-use crate::types::parse::millis;
 use crate::types::{Name, Side, Start, TypePattern};
 use crate::wire::admin::Target;
 
@@ -285,9 +285,9 @@ pub struct ProxyCreate {
     /// 2027-01-31T12:00:00Z; also seq:N and time:T.
     #[arg(long, default_value = "new", value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
     pub from: Start,
-    /// Redeliver an event that is not settled within this time, in milliseconds or with a unit
+    /// Redeliver an event that is not settled within this time, such as 90s or 5m
     /// [default: inherited, else 30s].
-    #[arg(long, value_name = "DURATION", value_parser = millis)]
+    #[arg(long, value_name = "DURATION", value_parser = ack_wait)]
     pub ack_wait_ms: Option<u64>,
     /// Move an event to the dead-letter channel CHANNEL.dead after N failed deliveries; 0 means no
     /// limit [default: inherited, else 0].

@@ -101,9 +101,6 @@ async fn create(common: &Common, flags: &AdminCreate) -> Result<(), Failure> {
         let filter = wanted.filter().map(|text| format!("filter     {}", output::escape(text)));
         format!("created {what} {name} of channel {channel}{set}\n{}", filter.unwrap_or_default())
     });
-    let target =
-        crate::wire::admin::Target::Admin { channel: channel.clone(), side, admin: name.clone() };
-    super::qos::warn_of(&admin_client, &target, &settings).await;
     Ok(())
 }
 

@@ -18,7 +18,7 @@ use crate::support::{connect, output, values};
 use crate::types::{Code, EventType, Level, QosKey, QosSetting, advice};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, LabelChanges, OfferedType, OfferedTypes,
-    RecordsReport, Target,
+    RecordsReport,
 };
 
 /// Runs a `channel` command.
@@ -41,8 +41,6 @@ pub async fn run(common: &Common, command: &Channel) -> Result<Exit, Failure> {
             }
             let answer = outcome?;
             output::result(common.output, &answer, |a| format!("created channel {}", a.value.name));
-            let target = Target::Channel { channel: flags.name.clone() };
-            super::qos::warn_of(&admin, &target, &changes(flags)).await;
         }
         Channel::Ls => output::result(common.output, &admin.channel_listing().await?, list),
         Channel::Show { name } => {

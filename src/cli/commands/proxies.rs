@@ -95,13 +95,9 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
         types: expression::subscription(&flags.types, flags.filter.as_deref())?,
     };
     let admin_client = connect::admin(common)?;
-    let target = Target::Proxy { channel: flags.of.channel.clone(), proxy: spec.name.clone() };
-    let settings: Vec<_> = changes(flags).iter().map(QosEntry::setting).collect();
     losses::warn(&start_warnings(&admin_client, &flags.of.channel, spec.start, Some(&spec)).await);
     if let Some(url) = &flags.webhook.webhook {
-        let exit = webhook::create(common, &flags.of.channel, spec, url, &flags.webhook).await?;
-        super::qos::warn_of(&admin_client, &target, &settings).await;
-        return Ok(exit);
+        return webhook::create(common, &flags.of.channel, spec, url, &flags.webhook).await;
     }
     let report = admin_client.create_proxy(&flags.of.channel, &spec).await?;
     // The proxy exists now, so a failed lookup must not fail the command.
@@ -111,7 +107,6 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
         let head = webhook::report::created(&report.value);
         format!("{head}\n{}", added.as_ref().map(filter_lines).unwrap_or_default())
     });
-    super::qos::warn_of(&admin_client, &target, &settings).await;
     Ok(Exit::Ok)
 }
 

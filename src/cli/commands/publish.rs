@@ -22,7 +22,7 @@ use self::input::Input;
 use self::records::{Records, too_large};
 use self::report::Report;
 use self::waiting::WaitNotes;
-use super::rescue::LastValues;
+use super::rescue::{self, LastValues};
 use crate::args::{Common, Publish};
 use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
 use crate::server::qos_warnings;
@@ -56,7 +56,7 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     };
     let last_values = LastValues::of(common, flags).await?;
     let left_out = last_values.as_ref().map(|values| values.left_out.clone());
-    let mut source = supply.start(input::event_bytes_max(&client), last_values);
+    let mut source = supply.start(input::event_bytes_max(&client), flags.rescued, last_values);
     let mut waiting = WaitNotes::new(&client, options.deadline);
     let mut opening = pin!(client.publisher(flags.channel.clone(), options));
     let publisher = loop {
@@ -81,9 +81,7 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         );
     }
     note_best_effort(&publisher);
-    times::warn_of_flags(common, flags).await;
     let mut report = Report::new(common.output, flags.quiet, &publisher);
-    report.inherited_timeout_ms = times::inherited_timeout_ms(common, flags).await;
     let pumped = pump(&publisher, &mut source, &mut report, &mut waiting).await;
     report.left_out = left_out.map_or(0, |count| count.load(Ordering::Relaxed));
     let exit = report.end(pumped.map_err(|failure| match flags.file {
@@ -210,11 +208,12 @@ impl Supply {
     }
 
     /// Starts reading, for events of at most `max` bytes.
-    fn start(self, max: usize, mut last_values: Option<LastValues>) -> Source {
+    fn start(self, max: usize, is_rescue: bool, mut last_values: Option<LastValues>) -> Source {
         match self {
             Supply::Repeat { event, times } => Source::Repeat { event, left: times },
             Supply::Stream { input, form } => {
                 let check = move |record| match (record, &mut last_values) {
+                    (Ok(record), _) if is_rescue && rescue::has_expired(&record) => None,
                     (Ok(record), Some(values)) => values.check(record).transpose(),
                     (record, _) => Some(record),
                 };
@@ -241,7 +240,6 @@ impl Source {
         match self {
             Source::Repeat { left: 0, .. } => Ok(None),
             Source::Repeat { event, left } => {
-                report.check_times(event, None);
                 let count = (*left).min(CHUNK as u64);
                 *left -= count;
                 Ok(Some(vec![event.clone(); count as usize]))

@@ -12,10 +12,9 @@ use crate::server::reports::PropertyList;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output, values};
 use crate::types::{
-    self, ExpectedLoss, Forecast, Level, PropertyValue, PropertyValues, QosKey, QosSetting,
-    QosValues,
+    self, ExpectedLoss, Forecast, Level, PropertyValue, PropertyValues, QosKey, QosValues,
 };
-use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation, Target};
+use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation};
 
 /// Runs a `qos` command.
 pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
@@ -29,7 +28,6 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
         | Qos::Unset { target, changes, yes, dry_run } => {
             let target = target.target();
             let spec = values::qos_spec(target.level(), changes)?;
-            let settings: Vec<_> = changes.iter().map(QosEntry::setting).collect();
             let admin = connect::admin(common)?;
             let action = actions::set_qos(&admin, &target, &spec).await?;
             let Some((answer, cut)) =
@@ -38,7 +36,6 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
                 return Ok(Exit::Ok);
             };
             output::result(common.output, &Changed { answer, cut }, |c| changed(c, changes));
-            warn_of(&admin, &target, &settings).await;
         }
         Qos::Validate { target, wish: settings } => {
             let spec: QosSpec = settings.iter().cloned().collect();
@@ -57,14 +54,6 @@ pub async fn run(common: &Common, command: &Qos) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Ok)
-}
-
-/// Warns of properties that were just set, and do not do what they seem to.
-pub async fn warn_of(admin: &connect::Admin, target: &Target, set: &[QosSetting]) {
-    let keys: Vec<_> = set.iter().map(|(key, _)| *key).collect();
-    for (message, hint) in qos_warnings::of_settings(admin, target, &keys).await {
-        output::warn(&message, &hint);
-    }
 }
 
 /// The result of `qos set` in JSON.

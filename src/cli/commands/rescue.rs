@@ -17,18 +17,17 @@ use super::publish::records::Record;
 use super::receive::{rfc3339, say};
 use crate::args::{Common, Publish};
 use crate::client::AdminError;
+use crate::server::event_times::now_ms;
 use crate::support::connect::{self, Admin};
 use crate::support::exit::Failure;
 use crate::support::output;
+use crate::types::unstable::FIRST_ACCEPTED;
 use crate::types::{CloudDefaults, Code, Event, Name, QosKey, Value, advice};
 use crate::wire::admin::Target;
 
-/// The field with the time of an event's first acceptance, in microseconds since the Unix epoch.
-const ACCEPTED: &str = "aqacceptedus";
-
 fn first_accepted(event: &Event) -> Option<u64> {
     event.header.fields.iter().find_map(|(name, value)| match value {
-        Value::Text(text) if name == ACCEPTED => text.parse().ok(),
+        Value::Text(text) if name == FIRST_ACCEPTED => text.parse().ok(),
         _ => None,
     })
 }
@@ -44,7 +43,7 @@ pub async fn save(channel: &Name, mut pages: Pages) -> Result<(), Failure> {
             let mut event = retained.event.decode().map_err(anyhow::Error::from)?;
             if !event.header.name.is_empty() && first_accepted(&event).is_none() {
                 let accepted = Value::Text(retained.accepted_us.to_string());
-                event.header.fields.push((ACCEPTED.into(), accepted));
+                event.header.fields.push((FIRST_ACCEPTED.into(), accepted));
             }
             let source = origin.source(retained.seq);
             lines +=
@@ -60,6 +59,19 @@ pub async fn save(channel: &Name, mut pages: Pages) -> Result<(), Failure> {
     }
     say(format_args!("note: saved {}", output::events(saved)));
     Ok(())
+}
+
+/// Whether a record's stop time has passed, in which case it says so. The refusal of its event would end the run.
+pub fn has_expired(record: &Record) -> bool {
+    let event = Event::from_cloud_event(&record.bytes);
+    let has_expired = event.is_ok_and(|event| (1..=now_ms()).contains(&event.stop_ms));
+    if has_expired {
+        say(format_args!(
+            "note: {} is left out, because its stop time has passed",
+            record.position
+        ));
+    }
+    has_expired
 }
 
 fn warn_unchecked(why: &str) {

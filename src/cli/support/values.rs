@@ -7,9 +7,9 @@ use aqueduct_client::unstable::QosEntry;
 
 use super::exit::{Failure, USAGE};
 use super::output;
-use crate::server::event_times::{UNIX_SECONDS, now_ms};
+use crate::server::event_times::now_ms;
 use crate::server::qos_warnings;
-use crate::types::parse::{self, End, ParseError};
+use crate::types::parse::{self, End, ParseError, UNIX_SECONDS};
 use crate::types::{
     Level, PatternError, Qos, QosKey, QosSetting, SettingError, Start, TypePattern, advice, limits,
 };
@@ -56,27 +56,29 @@ pub fn property_change(text: &str) -> Result<QosEntry, BadSetting> {
     let (name, value) = item(text)?
         .split_once('=')
         .ok_or_else(|| format!("'{text}' has no value: write PROPERTY=VALUE; {PROPERTIES_HINT}"))?;
-    let entry = name.trim().parse().and_then(|key| typed_entry(key, value.trim()))?;
+    let entry = typed_entry(name.trim().parse()?, value.trim())?;
     warn_of_value(entry.key(), value);
     Ok(entry)
 }
 
 /// Parses a value that a person has written, on the command line or in a file of definitions.
-pub fn typed_entry(key: QosKey, text: &str) -> Result<QosEntry, SettingError> {
+pub fn typed_entry(key: QosKey, text: &str) -> Result<QosEntry, BadSetting> {
     check_unit(key, text)?;
-    QosEntry::parse(key, text)
+    Ok(QosEntry::parse(key, text)?)
 }
 
-/// Refuses a `retention` without a unit: read as milliseconds, it would delete the history. Requests
+/// Refuses a duration without a unit if it deletes, because it may be meant as seconds or days. Requests
 /// and reports carry milliseconds, so the cluster cannot make this check.
-fn check_unit(key: QosKey, text: &str) -> Result<(), SettingError> {
-    if key == QosKey::RETENTION && text.trim().parse::<u64>().is_ok_and(|number| number > 0) {
-        return Err(SettingError::BadValue { key, value: text.into() });
-    }
-    Ok(())
+fn check_unit(key: QosKey, text: &str) -> Result<(), BadSetting> {
+    let Some(loss) = key.loss_without_unit(text) else { return Ok(()) };
+    let (code, number) = (SettingError::BAD_VALUE, text.trim());
+    let message = format!(
+        "{code}: {key}={number} has no unit, and {loss} after it; write the unit, as in {number}s, {number}d or {number}ms"
+    );
+    Err(BadSetting { code, message })
 }
 
-/// Warns while parsing, because only the text shows whether a duration had a unit, or is rounded.
+/// Warns while parsing, because only the text shows whether a duration is rounded.
 fn warn_of_value(key: QosKey, text: &str) {
     if let Some((message, hint)) = qos_warnings::of_value(key, text) {
         output::warn(&message, &hint);
@@ -94,9 +96,18 @@ pub fn retention(text: &str) -> Result<u64, BadSetting> {
 }
 
 /// Parses the age limit of a history into milliseconds.
-pub fn history_age(text: &str) -> Result<u64, ParseError> {
-    warn_of_value(QosKey::HISTORY_AGE, text);
-    parse::millis(text)
+pub fn history_age(text: &str) -> Result<u64, BadSetting> {
+    millis_of(QosKey::HISTORY_AGE, text)
+}
+
+/// Parses the time for which a delivery may stay unsettled into milliseconds.
+pub fn ack_wait(text: &str) -> Result<u64, BadSetting> {
+    millis_of(QosKey::ACK_WAIT, text)
+}
+
+fn millis_of(key: QosKey, text: &str) -> Result<u64, BadSetting> {
+    check_unit(key, text)?;
+    parse::millis(text).map_err(|why| why.to_string().into())
 }
 
 /// Parses `PROPERTY=VALUE` for a new proxy, where `inherit` is an error.
@@ -197,10 +208,10 @@ pub fn priority(text: &str) -> Result<i16, BadSetting> {
         .and_then(|value| i16::try_from(value).map_err(|why| why.to_string().into()))
 }
 
-/// Parses an event timeout into milliseconds. A bare number is milliseconds.
+/// Parses an event timeout into milliseconds.
 pub fn event_timeout(text: &str) -> Result<u32, BadSetting> {
     let millis = number(QosKey::TIMEOUT, text)?;
-    warn_of_value(QosKey::TIMEOUT, text);
+    check_unit(QosKey::TIMEOUT, text)?;
     u32::try_from(millis).map_err(|why| why.to_string().into())
 }
 
@@ -251,11 +262,6 @@ pub fn start(text: &str) -> Result<Start, ParseError> {
     let position = parse::position(text, now_ms())?;
     if position.assumed_utc {
         note_utc(text);
-    }
-    if let Start::Time(time) = position.start
-        && UNIX_SECONDS.contains(&time)
-    {
-        eprintln!("warning: time:{time} is in 1970; for Unix seconds write time:{time}000");
     }
     Ok(position.start)
 }
@@ -353,7 +359,8 @@ mod tests {
 
     #[test]
     fn durations_and_priorities_name_their_range() {
-        assert_eq!(event_timeout("250"), Ok(250));
+        assert_eq!([event_timeout("250ms"), event_timeout("0")], [Ok(250), Ok(0)]);
+        assert!(event_timeout("250").unwrap_err().message.contains("as in 250s"));
         assert_eq!(event_timeout("1m 30s"), Ok(90_000));
         assert_eq!(event_timeout("1us"), Ok(1), "never rounded to none");
         for wrong in ["soon", "60 days", "-1", ""] {

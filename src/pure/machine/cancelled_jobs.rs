@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::rejections::unknown_proxy;
 use super::state_hash::{self, HashKind};
 use super::{Machine, Reply};
-use crate::types::{ChannelId, Name, ProxyId, Rejection, Seq, Timestamp};
+use crate::types::{ChannelId, Name, ProxyId, Rejection, Seq, SeqRange, Timestamp};
 
 crate::machine::commands! { |machine, place|
     NoteCancelled(jobs) => {
@@ -66,6 +66,9 @@ impl Machine {
     fn note_cancelled(&mut self, new: &CancelledJobs) -> Result<Reply, Rejection> {
         let proxy = self.proxy(new.proxy).ok_or_else(unknown_proxy)?;
         let owner = (proxy.channel(), proxy.name().clone());
+        if let Some(channel) = self.channels.get_mut(&owner.0) {
+            Arc::make_mut(channel).free_ids(new.jobs.iter().map(|(seq, _)| SeqRange::one(*seq)));
+        }
         let now = self.stamp;
         let until = now.plus_millis(new.keep_ms);
         let own = Arc::make_mut(self.cancelled_jobs.entry(owner).or_default());

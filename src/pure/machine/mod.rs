@@ -69,6 +69,7 @@ mod command;
 mod cron;
 mod federation;
 mod forecast;
+mod given_values;
 mod hosts;
 mod lane;
 mod level;

@@ -68,6 +68,16 @@ old_rules! {
     SealingCopiesOnlyPendingEvents until V18,
     /// The copy of a delayed event goes when the event is settled, even within the history.
     SettlingDropsDelayedCopies until V18,
+    /// Any event with a known id is a duplicate, whatever it says.
+    IdsHaveNoContent until V19,
+    /// A cancelled or purged event keeps its id.
+    CancelledEventsKeepTheirIds until V19,
+    /// With `keep_first`, an event holds its subject until every proxy has settled it.
+    AnyProxyHoldsASubject until V19,
+    /// The timeout of a channel, admin or lane counts from the acceptance of a delayed event too.
+    TimeoutsIncludeTheDelay until V19,
+    /// An event whose times leave no moment for delivery is accepted.
+    ImpossibleTimesAreAccepted until V19,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -80,6 +80,8 @@ pub(super) enum HashKind {
     Archive = 106,
     RestrictedLane = 107,
     Erased = 108,
+    IdContent = 125,
+    FinishedSubject = 126,
 }
 
 /// The most words in a numeric term.

@@ -1,6 +1,6 @@
 //! Positions in a channel, at which a reader starts or ends.
 
-use super::{ParseError, is_digits, moment};
+use super::{ParseError, UNIX_SECONDS, is_digits, moment};
 use crate::{Seq, Start};
 
 /// A position parsed by [`position`].
@@ -54,6 +54,11 @@ pub fn position(text: &str, now_ms: u64) -> Result<Position, ParseError> {
         ("seq", Some(digits)) => seq(digits),
         ("last", Some(count)) => {
             ungrouped(count).parse().map(Start::last).map(exact).map_err(|_| unknown())
+        }
+        ("time", Some(digits))
+            if digits.parse().is_ok_and(|ms: u64| UNIX_SECONDS.contains(&ms)) =>
+        {
+            Err(wrong("it is in 1970, because the unit is milliseconds; add 000 to Unix seconds"))
         }
         ("time", Some(text)) => time(text),
         _ if is_digits(&ungrouped(trimmed.strip_prefix('+').unwrap_or(trimmed))) => seq(trimmed),
@@ -136,6 +141,7 @@ mod tests {
             ("last:-1", "last:100"),
             ("99999999999999999999", "a sequence"),
             ("13835058055282163713", "no channel reaches"),
+            ("time:1800000000", "add 000"),
             ("time:soon", "'soon' is not a time"),
         ] {
             let said = position(text, NOW).unwrap_err().to_string();

@@ -71,6 +71,23 @@ impl QosKey {
         (self.definition().domain.holds(value) && !is_too_short) || self.is_forever(value)
     }
 
+    /// What ends too early if `text` is a number without a unit that was not meant as milliseconds. `None` if it
+    /// has a unit, or nothing is lost.
+    #[doc(hidden)]
+    pub fn loss_without_unit(self, text: &str) -> Option<&'static str> {
+        let number = text.trim().parse::<u64>().ok().filter(|number| *number > 0)?;
+        Some(match self {
+            QosKey::TIMEOUT => "events expire",
+            // A larger number is rarely meant as seconds.
+            QosKey::ACK_WAIT if number < 1000 => "a delivery that is not acknowledged fails",
+            QosKey::HISTORY_AGE | QosKey::RETENTION => "events leave the history",
+            QosKey::KEEP_LAST_AGE => "last values are forgotten",
+            QosKey::INACTIVITY_EXPIRY => "a proxy without a client is deleted",
+            QosKey::DEDUP_WINDOW => "the ids of events are forgotten",
+            _ => return None,
+        })
+    }
+
     pub(super) fn is_forever(self, value: i64) -> bool {
         self == QosKey::RETENTION && value == FOREVER
     }

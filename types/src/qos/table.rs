@@ -103,7 +103,7 @@ table! {
     STOP_TIME = 4, since 0, "stop_time" "StopTime", number(0, MOMENT_MS, "ms since 1970"), default 0, EVENT,
         "time at which the event expires; 0: never";
     TIMEOUT = 5, since 0, "timeout" "Timeout", number(0, SPAN_MS, "ms"), default 0, &[Level::Channel, Level::Admin, Level::Proxy, Level::SupplierAdmin, Level::Lane, Level::Event],
-        "time from the acceptance of an event until it expires; 0: never";
+        "time from the start of an event until it expires; an event's own counts from its acceptance; 0: never";
     START_TIME_SUPPORTED = 6, since 0, "start_time_supported" "StartTimeSupported", Domain::Flag, default 1, ABOVE_EVENT,
         "whether the start times of events apply";
     STOP_TIME_SUPPORTED = 7, since 0, "stop_time_supported" "StopTimeSupported", Domain::Flag, default 1, ABOVE_EVENT,

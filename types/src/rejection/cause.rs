@@ -16,6 +16,8 @@ pub enum Cause {
     QueueFull { name: Name },
     /// The leader is building a channel's index of keys, which lacks `behind` events.
     IndexBuilding { behind: u64 },
+    /// The event has the id of event `seq`, which is stored and has other content.
+    IdConflict { seq: u64 },
     /// An operator has closed the connection.
     ClosedByOperator,
     /// The user `name` does not exist.
@@ -80,6 +82,11 @@ impl Cause {
                 Code::Overloaded,
                 "the index of keys is being built, and ".into(),
                 format!("try again; {} shows the progress", advice_text!(status)),
+            ),
+            Cause::IdConflict { seq } => (
+                Code::BadRequest,
+                format!("the id belongs to event {seq}, which is stored and has other content"),
+                "give each event an id of its own, and send the same data in a repeat".into(),
             ),
             Cause::ClosedByOperator => {
                 (Code::ShuttingDown, "an operator closed this connection".into(), String::new())

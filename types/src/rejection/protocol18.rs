@@ -58,6 +58,8 @@ fn cause_of(code: Code, message: &str, hint: &str) -> Option<Cause> {
             Cause::UnknownPool { name },
         ]);
     }
+    let number = message.split(|c: char| !c.is_ascii_digit()).find_map(|n| n.parse().ok());
+    candidates.extend(number.map(|seq| Cause::IdConflict { seq }));
     let host = quoted(hint, '"').map(|(host, _)| Cause::WebhookNotAllowed { host: host.into() });
     candidates.into_iter().chain(host).find(|cause| {
         let (own_code, beginning, own_hint) = cause.words();

@@ -1,20 +1,18 @@
 //! Carries out a plan in its order. The jobs of a stage run side by side.
 
-use futures::stream::{self, FuturesUnordered};
+use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
+use super::IN_FLIGHT;
 use super::model::{Definition, Key};
 use super::order::{Job, Order, Stage};
 use super::plan::Change;
-use super::{IN_FLIGHT, delta};
 use crate::client::AdminError;
 use crate::commands::bridge;
-use crate::server::qos_warnings;
 use crate::support::connect::Admin;
 use crate::support::exit::Failure;
 use crate::support::interrupt::Shutdown;
 use crate::support::output;
-use crate::types::{Qos, QosKey};
 use crate::wire::admin::{
     AcceptedLosses, AdminServiceRequest as Request, AdminServiceResponse as Response,
 };
@@ -54,9 +52,6 @@ pub async fn all<'a>(
         .filter(|(_, progress)| is_done(progress))
         .map(|(change, _)| change)
         .collect();
-    if run.failure.is_none() {
-        warn_of_qos(admin, &done, &mut run.shutdown).await;
-    }
     Ok((done, run.failure))
 }
 
@@ -183,31 +178,6 @@ async fn warn_of_bridge(admin: &Admin, change: &Change, requests: &[Request]) {
             matches!(requests, [Request::DefineBridge { wish, .. }] if !wish.token.is_empty());
         bridge::warn(admin, &change.key.name, &spec.servers, has_token).await;
     }
-}
-
-/// Gives the warnings of `qos set`. They depend on other definitions, so they come after all changes.
-async fn warn_of_qos(admin: &Admin, done: &[&Change], shutdown: &mut Shutdown) {
-    let lookups = done.iter().map(|change| async move {
-        let keys = changed_properties(change);
-        (&change.key, qos_warnings::of_settings(admin, &change.key.target(), &keys).await)
-    });
-    let mut answers = stream::iter(lookups).buffered(IN_FLIGHT);
-    while !shutdown.is_requested()
-        && let Some((key, warnings)) = answers.next().await
-    {
-        for (message, hint) in warnings {
-            output::warn(&format!("{key}: {message}"), &hint);
-        }
-    }
-}
-
-fn changed_properties(change: &Change) -> Vec<QosKey> {
-    let Some(Definition::Settings(new)) = &change.new else { return Vec::new() };
-    let settings = match &change.old {
-        Some(Definition::Settings(old)) => delta::settings(&old.qos, &new.qos),
-        _ => delta::settings(&Qos::default(), &new.qos),
-    };
-    settings.into_iter().map(|(key, _)| key).collect()
 }
 
 fn warn_of_leftovers(bridge: &Key, left_at_peer: &[String]) {

@@ -285,13 +285,13 @@ impl File {
             } else {
                 entry.read(String::from_str)?.unwrap_or_default()
             };
-            let parsed = key.check(level, None).and_then(|()| values::typed_entry(key, &text));
+            let parsed = key.check(level, None).map_err(values::BadSetting::from);
+            let parsed = parsed.and_then(|()| values::typed_entry(key, &text));
             if entries.iter().any(|earlier| earlier.key() == key) {
                 return Err(entry.repeated());
             }
-            entries.push(
-                parsed.map_err(|why| entry.fault(&why.to_string(), HINT).of_setting(why.code()))?,
-            );
+            entries
+                .push(parsed.map_err(|why| entry.fault(&why.message, HINT).of_setting(why.code))?);
             let warning = qos_warnings::of_value(key, &text);
             self.warnings.extend(warning.map(|(message, hint)| entry.fault(&message, &hint)));
         }

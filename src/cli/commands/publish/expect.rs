@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::records::Records;
-use super::{Supply, as_usage, times};
+use super::{Supply, as_usage};
 use crate::args::{Common, Format, Publish};
 use crate::client::{Transaction, TransactionError};
 use crate::server::qos_warnings;
@@ -24,7 +24,6 @@ pub(super) async fn publish(
             .hint("give --key, or the attribute partitionkey in a CloudEvent"));
     }
     let client = connect::client(common).await?;
-    times::warn_of_flags(common, flags).await;
     let mut transaction = Transaction::new();
     transaction.publish_expecting(flags.channel.clone(), event, version);
     transaction.deadline(connect::timeout(common)?).wait_for_room();

@@ -1,8 +1,7 @@
 //! Prints and counts the outcomes of published events.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::io::Write;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 
@@ -10,10 +9,9 @@ use super::form::Item;
 use super::records::InputPosition;
 use crate::args::Format;
 use crate::client::{Ack, AckRange, PublishOutcome, Publisher};
-use crate::server::event_times::time_warning;
 use crate::support::exit::{Exit, Failure};
 use crate::support::output;
-use crate::types::{Code, EventBytes, EventQos, LaneId, Rejection};
+use crate::types::{Code, EventBytes, LaneId, Rejection};
 
 const LOOK_FIRST: &str = "the last attempt has no certain answer, so check the cluster's status, and \
     look for the event in the channel before you send it again; within dedup_window, an event \
@@ -32,8 +30,6 @@ pub struct Report {
     pub skipped: u64,
     /// Rescued events that would have replaced a newer last value.
     pub left_out: u64,
-    /// The timeout of events that have none of their own, if it is known.
-    pub inherited_timeout_ms: u64,
     /// The reason for the current outage, if there is one.
     pub outage: Option<String>,
     /// Input positions of the unanswered events, in lane order.
@@ -42,10 +38,7 @@ pub struct Report {
     /// events have no input position.
     failures: Vec<Failure>,
     first_failed_line: Option<u64>,
-    warned: BTreeSet<&'static str>,
-    has_stop_times: bool,
-    /// Whether a stop time had passed by this machine's clock.
-    has_late_events: bool,
+    has_told_of_expiry: bool,
 }
 
 impl Report {
@@ -61,14 +54,11 @@ impl Report {
             unknown: 0,
             skipped: 0,
             left_out: 0,
-            inherited_timeout_ms: 0,
             outage: None,
             positions: VecDeque::new(),
             failures: Vec::new(),
             first_failed_line: None,
-            warned: BTreeSet::new(),
-            has_stop_times: false,
-            has_late_events: false,
+            has_told_of_expiry: false,
         }
     }
 
@@ -85,41 +75,18 @@ impl Report {
     /// Records the positions of the events that are sent next, and returns the events.
     pub fn expect(&mut self, items: Vec<Item>) -> Vec<EventBytes> {
         let note = |Item { position, event }| {
-            self.check_times(&event, Some(position));
             self.positions.push_back(position);
             event
         };
         items.into_iter().map(note).collect()
     }
 
-    /// Warns about start and stop times that cannot work, once per cause.
-    pub fn check_times(&mut self, event: &EventBytes, position: Option<InputPosition>) {
-        let qos = event.qos();
-        if matches!(qos, EventQos { start_ms: 0, stop_ms: 0, .. }) {
-            return;
-        }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.has_stop_times |= qos.stop_ms > 0;
-        self.has_late_events |= (1..=now.as_millis() as u64).contains(&qos.stop_ms);
-        let warning = time_warning(qos, self.inherited_timeout_ms, now.as_millis() as u64);
-        match (warning.filter(|warning| self.warned.insert(warning)), position) {
-            (Some(warning), Some(position)) => {
-                eprintln!("warning: {position} (and later events like it): {warning}")
-            }
-            (Some(warning), None) => eprintln!("warning: {warning}"),
-            (None, _) => {}
-        }
-    }
-
-    /// Warns once that the cluster found events expired on arrival.
+    /// Warns once that the cluster found events expired on arrival. It accepts those until its upgrade is finished.
     pub fn check_expired(&mut self, publisher: &Publisher) {
-        let Some(expired) = self.has_stop_times.then(|| publisher.expired_on_arrival()).flatten()
-        else {
-            return;
-        };
-        // Unless the cluster's time is ahead, a warning by this machine's clock has said it all.
-        let is_known = expired.ahead_ms < 1000 && self.has_late_events;
-        if !is_known && self.warned.insert("expired on arrival") {
+        if !self.has_told_of_expiry
+            && let Some(expired) = publisher.expired_on_arrival()
+        {
+            self.has_told_of_expiry = true;
             eprintln!("warning: {expired}");
         }
     }

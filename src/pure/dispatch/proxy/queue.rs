@@ -83,6 +83,8 @@ pub(crate) struct Queue {
     pub(crate) rate: Rate,
     /// Events before this sequence were already checked against the proxy's timeout.
     pub(crate) timed_out: Seq,
+    /// Those of them that were delayed and had not timed out, each after its start time.
+    pub(crate) passed_delayed: BTreeSet<(Timestamp, Seq)>,
     /// When the next event times out.
     pub(crate) timeout_due: Option<Timestamp>,
     /// Returned events that must be checked for having expired meanwhile.
@@ -117,6 +119,7 @@ impl Queue {
             tenure,
             progress: Progress::new(&definition.service, definition.start_seq),
             timed_out: definition.start_seq,
+            passed_delayed: BTreeSet::new(),
             timeout_due: None,
             pacing: Pacing::default(),
             rate: Rate::default(),

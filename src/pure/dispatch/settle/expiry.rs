@@ -30,7 +30,7 @@ impl Queue {
         let unfiltered = self.apply_filter(view, index);
         let unscanned = self.skip_superseded(view, index);
         self.end_given_back(view, index, now);
-        let timeouts = self.expire_old(view, index, now);
+        let timeouts = self.expire_old(view, index, now) | self.expire_delayed(view, now);
         let excess = self.discard_excess(view, index, now);
         unfiltered || unscanned || timeouts || excess
     }
@@ -79,8 +79,7 @@ impl Queue {
         }
         let service = &self.definition.service;
         let stopped = service.stop_time_supported && slot.stop > Timestamp(0) && slot.stop <= now;
-        let old = service.timeout_ms > 0 && slot.accepted.plus_millis(service.timeout_ms) <= now;
-        stopped || old
+        stopped || service.timeout_end(slot.accepted, slot.start).is_some_and(|end| end <= now)
     }
 
     /// Settles events by policy. Later events of their keys wait until that is committed, because
@@ -171,27 +170,31 @@ impl Queue {
     }
 
     /// Expires events older than the proxy's timeout. Acceptance times rise with the sequence, so
-    /// the search stops at the first event that is young enough.
+    /// the search stops at the first event that is young enough. It leaves delayed events to [`Queue::expire_delayed`].
     fn expire_old(&mut self, view: &impl StateView, index: &EventIndex, now: Timestamp) -> bool {
         let timeout_ms = self.definition.service.timeout_ms;
         self.timeout_due = None;
         if timeout_ms == 0 {
             self.timed_out = self.definition.start_seq;
+            self.passed_delayed.clear();
             return false;
         }
         for _ in 0..limits::DISPATCH_EVENTS_MAX {
             let next = view.next_unsettled(self.id, self.timed_out);
             let Some(seq) = next.filter(|seq| *seq < self.watermark()) else { return false };
             let channel = self.definition.channel;
-            // The events that expire together, and when the first and the last of them was accepted.
-            let (last, oldest, newest) =
-                match (view.slot(channel, seq), view.sealed_at(channel, seq)) {
-                    (Some(slot), _) => (seq, slot.accepted, slot.accepted),
-                    (None, Some(page)) => {
-                        (page.range.last, page.first_accepted, page.last_accepted)
-                    }
-                    (None, None) => return false,
-                };
+            // The events that expire together, when the first of them was accepted, and the latest time from
+            // which the timeout of one may count.
+            let slot = view.slot(channel, seq);
+            let delays = self.definition.service.start_time_supported;
+            let (last, oldest, newest) = match (&slot, view.sealed_at(channel, seq)) {
+                (Some(slot), _) => (seq, slot.accepted, slot.accepted),
+                (None, Some(page)) if page.has_starts && delays => {
+                    (page.range.last, page.first_accepted, now)
+                }
+                (None, Some(page)) => (page.range.last, page.first_accepted, page.last_accepted),
+                (None, None) => return false,
+            };
             let due = oldest.plus_millis(timeout_ms);
             if due > now {
                 self.timeout_due = Some(due);
@@ -207,8 +210,46 @@ impl Queue {
                 return false;
             }
             let last = last.min(self.watermark() - 1);
-            self.end_pending(view, SeqRange { first: seq, last }, Outcome::Expired);
+            match slot.filter(|slot| delays && slot.start.plus_millis(timeout_ms) > now) {
+                Some(slot) => {
+                    self.passed_delayed.insert((slot.start, seq));
+                }
+                None => self.end_pending(view, SeqRange { first: seq, last }, Outcome::Expired),
+            }
             self.timed_out = last + 1;
+        }
+        true
+    }
+
+    /// Expires the delayed events that [`Queue::expire_old`] has passed, once the timeout has run from their start.
+    fn expire_delayed(&mut self, view: &impl StateView, now: Timestamp) -> bool {
+        if self.passed_delayed.is_empty() {
+            return false;
+        }
+        // Events that were cancelled long before their start must not pile up.
+        if self.passed_delayed.len() as u64 > 2 * view.pending(self.id) {
+            let id = self.id;
+            self.passed_delayed.retain(|(_, seq)| view.next_unsettled(id, *seq) == Some(*seq));
+        }
+        let service = self.definition.service;
+        for _ in 0..limits::DISPATCH_EVENTS_MAX {
+            let Some(&(start, seq)) = self.passed_delayed.first() else { return false };
+            // Their acceptance is long enough ago.
+            if let Some(due) = service.timeout_end(Timestamp(0), start).filter(|due| *due > now) {
+                self.timeout_due = Some(self.timeout_due.map_or(due, |other| other.min(due)));
+                return false;
+            }
+            self.passed_delayed.pop_first();
+            if seq >= self.timed_out || view.next_unsettled(self.id, seq) != Some(seq) {
+                continue;
+            }
+            let slot = view.slot(self.definition.channel, seq);
+            if !slot.is_some_and(|slot| self.has_ended(&slot, now)) {
+                // It was sealed, or the proxy's settings have changed, so the search must judge it again.
+                self.timed_out = seq;
+                return true;
+            }
+            self.end_pending(view, SeqRange::one(seq), Outcome::Expired);
         }
         true
     }

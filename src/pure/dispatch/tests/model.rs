@@ -32,7 +32,8 @@ fn key(facts: &FakeFacts, id: ProxyId, seq: Seq) -> (i128, Seq) {
 fn has_ended(facts: &FakeFacts, id: ProxyId, seq: Seq, now: Timestamp) -> bool {
     let service = facts.proxies[&id].facts.service;
     let event = facts.slot(CHANNEL, seq).unwrap();
-    let age = now.millis_since(event.accepted);
+    let start = if service.start_time_supported { event.start } else { Timestamp(0) };
+    let age = now.millis_since(event.accepted.max(start));
     (service.stop_time_supported && event.stop.0 > 0 && event.stop <= now)
         || (service.timeout_ms > 0 && age >= service.timeout_ms)
 }

@@ -38,13 +38,13 @@ impl Machine {
         let mut placements = Vec::new();
         for (i, event) in (0..).zip(events(publish)) {
             let channel = self.channels.get_mut(&publish.channel).ok_or_else(unknown_channel)?;
-            let dedup = DedupKey::read(&event);
-            let seen = dedup.and_then(|dedup| channel.seen(dedup, now));
+            let seen = DedupKey::read(&event).and_then(|dedup| channel.seen(dedup, now));
             let is_here =
                 |id| self.proxies.get(id).is_some_and(|proxy| proxy.channel() == publish.channel);
             let is_acked =
                 |seq| acks.iter().any(|(proxy, acked, _)| *acked == seq && is_here(proxy));
-            let pending = || channel.pending_of_subject(&event).filter(|seq| !is_acked(*seq));
+            let pending =
+                || channel.pending_of_subject(&event, &self.proxies).filter(|seq| !is_acked(*seq));
             if let Some(seq) = seen.or_else(pending) {
                 placements.push(Placement::new(seq, true));
                 continue;
@@ -58,9 +58,7 @@ impl Machine {
             {
                 return Err(limit_rejection(channel, exceeded));
             }
-            if let Some(dedup) = dedup {
-                channel.remember(dedup, seq, now);
-            }
+            channel.remember(&event, seq, now);
             self.skip_cancelled(publish.channel);
             self.touched.insert(publish.channel);
             placements.push(Placement::new(seq, false));

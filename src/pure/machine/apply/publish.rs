@@ -9,13 +9,14 @@ use super::step::Answer;
 use super::subjects::subjects_full;
 use crate::machine::block::Lengths;
 use crate::machine::channel::slot::ExceededLimit;
+use crate::machine::channel::subjects::Proxies;
 use crate::machine::lane::seq_after;
 use crate::machine::quotas::Ceiling;
 use crate::machine::rejections::{channel_full, unknown_channel, unknown_lane};
 use crate::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply, TimeOffset};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    Code, DedupKey, EventBytes, LaneQos, PayloadKey, QosKey, Rejection, Route, Seq, Timestamp,
+    Code, EventBytes, LaneQos, PayloadKey, QosKey, Rejection, Route, Seq, Timestamp,
 };
 
 crate::machine::commands! { |machine, place|
@@ -70,7 +71,7 @@ impl Machine {
                 (publish, only.is_some()),
                 repeated,
                 (place, supply),
-                (offset, ceiling),
+                (offset, ceiling, &self.proxies),
                 &mut answer,
             );
             if answer.runs.iter().any(|run| !run.duplicate) {
@@ -88,10 +89,13 @@ impl Machine {
     }
 }
 
-/// Whether any event of the publish carries a dedup key or a route.
-fn needs_dedup(publish: &Publish) -> bool {
-    let mut events = Lengths::of(&publish.events);
-    events.any(|(start, _)| publish.events.get(start..).is_some_and(EventBytes::tells_repeats))
+/// Whether any event of the publish carries a dedup key or a route, or has times that are refused.
+fn needs_checks(publish: &Publish, channel: &Channel, offset: TimeOffset, now: Timestamp) -> bool {
+    let mut events =
+        Lengths::of(&publish.events).filter_map(|(start, _)| publish.events.get(start..));
+    events.any(|event| {
+        EventBytes::tells_repeats(event) || channel.check_times(event, offset, now).is_err()
+    })
 }
 
 /// Appends events one by one, deduplicating across lanes. A duplicate by key or subject is answered with the
@@ -100,21 +104,26 @@ fn accept_once<'a>(
     lane: &mut Lane,
     channel: &mut Channel,
     ((key, now), supply): ((PayloadKey, Timestamp), &LaneQos),
-    (offset, ceiling): (TimeOffset, Ceiling<'_>),
+    (offset, ceiling, proxies): (TimeOffset, Ceiling<'_>, &Proxies),
     events: impl Iterator<Item = (u32, &'a [u8])>,
     answer: &mut Published,
 ) {
     for (i, (size, event)) in (0..).zip(events) {
-        let (dedup, route) = (DedupKey::read(event), Route::read(event));
+        let route = Route::read(event);
         let mut crossed = route.as_ref().is_some_and(|route| channel.crossed(route));
         if planted(Bug::CrossedTwice) {
             crossed = false;
         }
-        let seen = match crossed {
-            true => Some(0),
-            false => dedup.and_then(|dedup| channel.seen(dedup, now)),
+        let seen = match if crossed { Ok(Some(0)) } else { channel.check_event(event, offset, now) }
+        {
+            Ok(seen) => seen.or_else(|| channel.pending_of_subject(event, proxies)),
+            Err(refusal) => {
+                // This tells the client that only this event is concerned.
+                answer.refused =
+                    Some(Rejection { expected: Some(lane.next_sequence()), ..refusal });
+                return;
+            }
         };
-        let seen = seen.or_else(|| channel.pending_of_subject(event));
         let seq = match seen {
             Some(seq) => seq,
             None => {
@@ -142,9 +151,7 @@ fn accept_once<'a>(
                     answer.refused = Some(rejection);
                     return;
                 }
-                if let Some(dedup) = dedup {
-                    channel.remember(dedup, seq, now);
-                }
+                channel.remember(event, seq, now);
                 seq
             }
         };
@@ -186,7 +193,7 @@ fn accept(
     (publish, is_restricted): (&Publish, bool),
     repeated: u32,
     (place, supply): ((PayloadKey, Timestamp), Result<LaneQos, Rejection>),
-    (offset, ceiling): (TimeOffset, Ceiling<'_>),
+    (offset, ceiling, proxies): (TimeOffset, Ceiling<'_>, &Proxies),
     answer: &mut Published,
 ) {
     let first = publish.first_sequence + u64::from(repeated);
@@ -214,8 +221,12 @@ fn accept(
         return accept_again(lane, channel, (place, &supply), limits, &mut events, answer);
     }
     let may_reach_quota = ceiling.room(channel) < publish.events.len() as u64;
-    if may_reach_quota || channel.tracks_subjects() || needs_dedup(publish) {
-        return accept_once(lane, channel, (place, &supply), (offset, ceiling), events, answer);
+    if may_reach_quota
+        || channel.tracks_subjects()
+        || needs_checks(publish, channel, offset, place.1)
+    {
+        let context = (offset, ceiling, proxies);
+        return accept_once(lane, channel, (place, &supply), context, events, answer);
     }
     let first_seq = channel.next_seq();
     let (count, exceeded) = channel.append(place, (&supply, 0), offset, events);

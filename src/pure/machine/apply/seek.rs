@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::define::since_of_start;
+use super::settle::offered;
 use super::step::Answer;
 use crate::machine::proxy::Seeks;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
@@ -13,7 +14,10 @@ use crate::types::{
 
 crate::machine::commands! { |machine, place|
     Purge { proxy, sequences } => {
-        run: machine.purge(*proxy, sequences),
+        run: {
+            machine.free_purged_ids(*proxy, sequences);
+            machine.purge(*proxy, sequences)
+        },
         since: 13, size: About(16 * sequences.range_count()), page: None,
         protection: machine.check_proxy_unprotected(*proxy, "be purged"),
         removes: Some(("proxy purge", Removed::Pending(*proxy))), stores: [], best_effort: Some(Target::Proxy(*proxy)),
@@ -36,6 +40,20 @@ impl Machine {
         let part = SettlePart { outcome: Outcome::Skipped, sequences, reason };
         let settled = self.settle_unfenced(id, vec![part])?.settled;
         Ok(Reply::Settled(Settled { settled, ..Settled::default() }))
+    }
+
+    /// Frees the ids of the events that a purge is about to take from a channel's only proxy. With more proxies,
+    /// another may have done their work.
+    fn free_purged_ids(&mut self, id: ProxyId, sequences: &SeqRanges) {
+        let Some(proxy) = self.proxies.get(&id) else { return };
+        let channel = self.channels.get_mut(&proxy.channel());
+        let Some(channel) = channel.filter(|channel| channel.proxies.len() == 1) else { return };
+        let channel = Arc::make_mut(channel);
+        for range in sequences.iter() {
+            if let Some(range) = offered(proxy, channel, range) {
+                channel.free_ids(proxy.settled.unsettled(range.first, range.last));
+            }
+        }
     }
 
     /// Replaces the proxy. With a new id and a new ledger, each event still has one outcome for each

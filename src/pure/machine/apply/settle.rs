@@ -7,7 +7,7 @@ use crate::leases::{JobRecords, LeaseTable, RunTable};
 use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{
-    Channel, DeadLetter, Machine, Proxy, Reply, Settle, SettlePart, Settled, Slot,
+    Channel, DeadLetter, Machine, Proxy, Reply, Settle, SettlePart, Settled, Slot, is_of_bridge,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -97,6 +97,7 @@ impl Machine {
                 answer.stale += pending_of(proxy, channel, part);
                 continue;
             }
+            free_subjects(proxy, channel, part);
             settle_part(proxy, channel, part, &mut answer, &mut letters);
         }
         let channel = channel.id();
@@ -294,6 +295,24 @@ pub(super) fn offered(proxy: &Proxy, channel: &Channel, range: SeqRange) -> Opti
 fn pending_of(proxy: &Proxy, channel: &Channel, part: &SettlePart) -> u64 {
     let ranges = part.sequences.iter().filter_map(|range| offered(proxy, channel, range));
     ranges.flat_map(|r| proxy.settled.unsettled(r.first, r.last)).map(|r| r.len()).sum()
+}
+
+/// With `keep_first`, records which events a proxy with a filter is about to finish. Once they are settled,
+/// nothing tells them from those that it has filtered out.
+fn free_subjects(proxy: &Proxy, channel: &mut Channel, part: &SettlePart) {
+    if proxy.content_filter().is_none()
+        || part.outcome == Outcome::Filtered
+        || !channel.frees_subjects_early()
+        || is_of_bridge(proxy.name())
+    {
+        return;
+    }
+    for range in part.sequences.iter() {
+        let Some(range) = offered(proxy, channel, range) else { continue };
+        for pending in proxy.settled.unsettled(range.first, range.last) {
+            channel.slots.subjects.finish(pending);
+        }
+    }
 }
 
 fn settle_part(

@@ -11,7 +11,7 @@ use crate::machine::{
 };
 use crate::types::{
     ChannelId, ChannelQos, Code, Name, Outcome, ProxyId, Qos, QosKey, QosSetting, Rejection, Seq,
-    SeqRanges, Side, Timestamp, advice,
+    SeqRange, SeqRanges, Side, Timestamp, advice,
 };
 
 crate::machine::commands! { |machine, place|
@@ -54,6 +54,9 @@ impl Machine {
         self.skip_cancelled(id);
         if pending {
             cancelled.extend(self.cancel_due(id, subject).map(|seq| (seq, Timestamp(0))));
+        }
+        if let Some(channel) = self.channels.get_mut(&id) {
+            Arc::make_mut(channel).free_ids(cancelled.iter().map(|(seq, _)| SeqRange::one(*seq)));
         }
         let start = cancelled.iter().map(|(_, start)| *start).min();
         Ok(Reply::Cancelled(Cancellation {
@@ -106,7 +109,7 @@ impl Machine {
         superseded.into_iter().for_each(|seq| self.make_obsolete(id, seq));
     }
 
-    /// Marks a late event at the proxies that are known to select the newer one.
+    /// Marks a superseded event at the proxies that are known to select the newer one.
     fn supersede_late(&mut self, id: ChannelId, late: &LateEvent) {
         let selects = |proxy: &&Proxy| match proxy.content_filter() {
             Some(filter) => {

@@ -12,7 +12,7 @@ use super::append::{check_ordinary, default_supply};
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{
     Channel, EVENT_PREFIX_BYTES, Machine, Proxy, RecordedOutcome, Reply, SettlePart, Tally,
-    Transact, TransactionCommitted, TransactionRefused, TransactionResult,
+    Transact, TransactionCommitted, TransactionRefused, TransactionResult, events,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -67,6 +67,7 @@ impl Machine {
             );
         }
         let destinations = self.destinations(transact, &sources)?;
+        self.check_events(transact)?;
         self.check_transaction_bytes(transact, &sources)?;
         let surely_fits = destinations.iter().all(|(id, to)| {
             self.channel(*id)
@@ -148,6 +149,19 @@ impl Machine {
             destination.added.bytes += publish.events.len() as u64;
         }
         Ok(destinations)
+    }
+
+    /// Refuses an event for its id or its times. The leader has compared the events with each other.
+    fn check_events(&self, transact: &Transact) -> Result<(), TransactionRefused> {
+        for (i, publish) in transact.publishes.iter().enumerate() {
+            let Some(channel) = self.channel(publish.channel) else { continue };
+            for event in events(publish) {
+                channel
+                    .check_event(&event, self.time_offset(), self.stamp)
+                    .map_err(|why| TransactionRefused::of_event(i, why))?;
+            }
+        }
+        Ok(())
     }
 
     /// Refuses an event under a full quota, unless the transaction frees as much there as it adds.

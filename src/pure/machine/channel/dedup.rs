@@ -9,9 +9,10 @@ mod tests;
 use serde::{Deserialize, Serialize};
 
 use self::index::Index;
-use self::queue::Queue;
+pub(in crate::machine) use self::queue::Queue;
 use crate::machine::state_hash::{self, HashKind, HashSum};
-use crate::types::{ChannelId, DedupKey, Seq, Timestamp, limits};
+use crate::types::unstable::ContentHash;
+use crate::types::{ChannelId, DedupKey, Seq, SeqRange, Timestamp, limits};
 
 /// Keys that one new key displaces while there are more than [`limits::DEDUP_KEYS_MAX`], so that
 /// a lower limit or a pause does not hold up one log entry. This and the next number decide what
@@ -20,12 +21,22 @@ const FORGOTTEN_PER_KEY: usize = 4;
 /// The same for one sweep, which shrinks a channel that nobody publishes to.
 const FORGOTTEN_PER_SWEEP: usize = 32_768;
 
+/// In place of the time of acceptance, it marks a key that a cancellation has freed. The entry stays, so that
+/// an older one with its key does not count again when the state is loaded.
+const FREED: Timestamp = Timestamp(u64::MAX);
+
 /// An event with a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Seen {
     key: DedupKey,
     seq: Seq,
     accepted: Timestamp,
+}
+
+impl Seen {
+    fn is_within(&self, window_ms: u64, now: Timestamp) -> bool {
+        self.accepted != FREED && self.accepted.plus_millis(window_ms) > now
+    }
 }
 
 /// The properties `dedup_window` and `dedup_ids` of a channel.
@@ -39,7 +50,7 @@ pub(in crate::machine) struct Retention {
 
 impl Retention {
     fn covers(self, seen: &Seen, now: Timestamp) -> bool {
-        seen.accepted.plus_millis(self.window_ms) > now
+        seen.is_within(self.window_ms, now)
     }
 }
 
@@ -58,7 +69,11 @@ pub struct DedupUsage {
 /// keys older than its `dedup_window` are ignored.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Dedup {
-    seen: Queue,
+    seen: Queue<Seen>,
+    /// The contents of the newest of those events: all that were accepted at level 19 or later. They lie
+    /// apart, because padding would make each take 16 bytes. Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub(in crate::machine) contents: Queue<ContentHash>,
     #[serde(skip)]
     pub(super) index: Index,
     #[serde(skip)]
@@ -69,17 +84,46 @@ pub struct Dedup {
 }
 
 impl Dedup {
-    /// The event that had this key within the window.
-    pub fn find(&self, key: DedupKey, window_ms: u64, now: Timestamp) -> Option<Seq> {
-        let seen = self.seen.get(self.index.get(key)?)?;
-        (seen.accepted.plus_millis(window_ms) > now).then_some(seen.seq)
+    /// The event that had this key within the window, and its content if that is known.
+    pub fn find(
+        &self,
+        key: DedupKey,
+        window_ms: u64,
+        now: Timestamp,
+    ) -> Option<(Seq, Option<ContentHash>)> {
+        let position = self.position_of(self.index.get(key)?);
+        let seen = self.seen.get(position).filter(|seen| seen.is_within(window_ms, now))?;
+        let content = position.checked_sub(self.without_content());
+        Some((seen.seq, content.and_then(|at| self.contents.get(at)).copied()))
+    }
+
+    /// The position of the first entry at or after an event.
+    fn position_of(&self, seq: Seq) -> usize {
+        self.seen.partition_point(|seen| seen.seq < seq)
+    }
+
+    /// How many of the oldest keys have no content.
+    fn without_content(&self) -> usize {
+        self.seen.len().saturating_sub(self.contents.len())
+    }
+
+    /// Lets the keys of these events be used again.
+    pub(super) fn free(&mut self, channel: ChannelId, events: SeqRange) {
+        for position in
+            self.position_of(events.first)..self.position_of(events.last.saturating_add(1))
+        {
+            let Some(seen) = self.seen.get_mut(position) else { return };
+            self.sum.remove(seen_term(channel, seen));
+            seen.accepted = FREED;
+            self.sum.add(seen_term(channel, seen));
+        }
     }
 
     /// Records an accepted key, and forgets expired and excess ones.
     pub(super) fn insert(
         &mut self,
         channel: ChannelId,
-        key: DedupKey,
+        (key, content): (DedupKey, Option<ContentHash>),
         seq: Seq,
         (retention, now): (Retention, Timestamp),
     ) {
@@ -92,6 +136,10 @@ impl Dedup {
         self.sum.add(seen_term(channel, &seen));
         self.index.set(key, Some(seq));
         self.seen.push_back(seen);
+        if let Some(content) = content {
+            self.sum.add(content_term(channel, seq, content));
+            self.contents.push_back(content);
+        }
     }
 
     /// Whether a sweep would forget keys. Nodes before protocol version 13 sweep none, and never
@@ -127,6 +175,11 @@ impl Dedup {
         {
             count += 1;
             self.sum.remove(seen_term(channel, &gone));
+            if self.contents.len() > self.seen.len()
+                && let Some(content) = self.contents.pop_front()
+            {
+                self.sum.remove(content_term(channel, gone.seq, content));
+            }
             // The key may have been accepted again since.
             if self.index.get(gone.key) == Some(gone.seq) {
                 self.index.set(gone.key, None);
@@ -136,7 +189,9 @@ impl Dedup {
     }
 
     pub(super) fn usage(&self) -> DedupUsage {
-        let ends = self.seen.front().zip(self.seen.back());
+        let entries = (0..self.seen.len()).filter_map(|position| self.seen.get(position));
+        let mut held = entries.filter(|seen| seen.accepted != FREED);
+        let ends = held.next().zip(held.next_back());
         DedupUsage {
             keys: self.seen.len() as u64,
             span_ms: ends
@@ -148,12 +203,15 @@ impl Dedup {
     /// Recomputes the lookup map and the hash sum.
     pub fn resum(&mut self, channel: ChannelId) {
         self.index = self.seen.iter().map(|seen| (seen.key, seen.seq)).collect();
-        self.sum = self.seen.iter().map(|seen| seen_term(channel, seen)).collect();
+        let contents = self.seen.iter().skip(self.without_content()).zip(self.contents.iter());
+        let contents = contents.map(|(seen, content)| content_term(channel, seen.seq, *content));
+        self.sum = self.seen.iter().map(|seen| seen_term(channel, seen)).chain(contents).collect();
     }
 
     /// Whether decoded keys are ones that this code can have written.
     pub fn is_sound(&self, next_seq: Seq) -> bool {
         self.seen.len() <= limits::DEDUP_KEYS_CEILING
+            && self.contents.len() <= self.seen.len()
             && self.seen.back().is_none_or(|last| last.seq < next_seq)
             && self.seen.iter().is_sorted_by(|one, next| one.seq < next.seq)
     }
@@ -166,4 +224,11 @@ impl Dedup {
 fn seen_term(channel: ChannelId, seen: &Seen) -> u64 {
     let (high, low) = ((seen.key.0 >> 64) as u64, seen.key.0 as u64);
     state_hash::of_words(HashKind::Seen, [channel.0, high, low, seen.seq, seen.accepted.0])
+}
+
+fn content_term(channel: ChannelId, seq: Seq, content: ContentHash) -> u64 {
+    state_hash::of_words(
+        HashKind::IdContent,
+        [channel.0, seq, u32::from_le_bytes(content.0).into()],
+    )
 }

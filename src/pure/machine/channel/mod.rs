@@ -6,6 +6,7 @@ mod column;
 pub mod dead_letters;
 pub mod dedup;
 pub mod extras;
+mod ids;
 pub mod keys;
 pub mod live;
 pub mod loss;
@@ -20,6 +21,7 @@ pub mod sealed;
 pub mod slot;
 pub mod slots;
 pub mod subjects;
+mod times;
 mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,9 +42,9 @@ use super::state_hash::{self, HashKind};
 use crate::machine::TimeOffset;
 use crate::machine::old_rules::OldRule;
 use crate::types::{
-    ChannelId, ChannelQos, ClusterId, DedupKey, EventQos, EventType, LaneId, LaneQos, Name,
-    OrderKey, PayloadKey, ProxyId, Qos, QosKey, Route, Seq, SeqRange, SeqRanges, Start, Timestamp,
-    TypeId, TypeRef, limits,
+    ChannelId, ChannelQos, ClusterId, EventQos, EventType, LaneId, LaneQos, Name, OrderKey,
+    PayloadKey, ProxyId, Qos, QosKey, Route, Seq, SeqRange, SeqRanges, Start, Timestamp, TypeId,
+    TypeRef, limits,
 };
 
 /// An event channel.
@@ -407,10 +409,15 @@ impl Channel {
         events: impl Iterator<Item = (u32, &'a [u8])>,
     ) -> (u64, Option<ExceededLimit>) {
         let (waiting, earliest) = (self.proxies.len() as u32, self.earliest_start(now));
+        let includes_delay = self.slots.level.follows(OldRule::TimeoutsIncludeTheDelay);
         let arrival = |(size, bytes): (u32, &'a [u8])| Arrival {
             size,
-            mark: DeliveryAttributes::new(offset.log_qos(EventQos::read(bytes)), supply, now)
-                .not_before(earliest),
+            mark: DeliveryAttributes::new(
+                offset.log_qos(EventQos::read(bytes)),
+                supply,
+                (now, earliest),
+                includes_delay,
+            ),
             kind: TypeRef::read(bytes),
             order_key: OrderKey::read(bytes),
         };
@@ -429,16 +436,6 @@ impl Channel {
             self.trim(now);
         }
         (count, exceeded)
-    }
-
-    /// The event of this key, if it was accepted within the window.
-    pub(super) fn seen(&self, key: DedupKey, now: Timestamp) -> Option<Seq> {
-        self.dedup.find(key, self.admission.dedup_ms, now)
-    }
-
-    /// Records the dedup key of an accepted event.
-    pub(super) fn remember(&mut self, key: DedupKey, seq: Seq, now: Timestamp) {
-        self.dedup.insert(self.id, key, seq, (self.dedup_retention(), now));
     }
 
     pub fn has_thin_chunks(&self) -> bool {

@@ -39,25 +39,28 @@ pub struct DeliveryAttributes {
 }
 
 impl DeliveryAttributes {
-    /// The attributes of an event accepted `now`; `supply` has the defaults.
-    pub fn new(asks: EventQos, supply: &LaneQos, now: Timestamp) -> DeliveryAttributes {
-        let timeout_ms = match asks.timeout_ms {
-            0 => supply.timeout_ms,
-            own => own.into(),
-        };
-        let timeout = (timeout_ms > 0).then(|| now.plus_millis(timeout_ms));
+    /// The attributes of an event that is accepted `now`, and starts at `earliest` or later. `supply` has the
+    /// defaults. Its timeout counts from the start, unless it `includes_delay` as an event's own does.
+    pub fn new(
+        asks: EventQos,
+        supply: &LaneQos,
+        (now, earliest): (Timestamp, Timestamp),
+        includes_delay: bool,
+    ) -> DeliveryAttributes {
         let moment = |ms: u64| (ms > 0).then(|| Timestamp(0).plus_millis(ms));
+        let start = moment(asks.start_ms).unwrap_or_default().max(earliest);
+        let (from, timeout_ms) = match asks.timeout_ms {
+            0 if includes_delay => (now, supply.timeout_ms),
+            0 => (now.max(start), supply.timeout_ms),
+            own => (now, own.into()),
+        };
+        let timeout = (timeout_ms > 0).then(|| from.plus_millis(timeout_ms));
         DeliveryAttributes {
             priority: if asks.priority == 0 { supply.priority } else { asks.priority },
-            start: moment(asks.start_ms).unwrap_or_default(),
+            start,
             stop: moment(asks.stop_ms).into_iter().chain(timeout).min().unwrap_or_default(),
             again: false,
         }
-    }
-
-    /// The same, with a start time of at least `start`.
-    pub fn not_before(self, start: Timestamp) -> DeliveryAttributes {
-        DeliveryAttributes { start: self.start.max(start), ..self }
     }
 }
 

@@ -5,6 +5,7 @@
 pub mod order;
 pub mod table;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::order::{Record, RemotePlaces};
@@ -12,7 +13,8 @@ use self::table::{Entry, SubjectKey};
 use super::Channel;
 use super::slot::{Arrival, ExceededLimit, QueueLimit, Tally};
 use crate::machine::old_rules::OldRule;
-use crate::types::{EventType, PayloadKey, Qos, QosKey, Seq, SeqRanges, Timestamp};
+use crate::machine::{Proxy, is_of_bridge};
+use crate::types::{EventType, PayloadKey, ProxyId, Qos, QosKey, Seq, SeqRanges, Timestamp};
 
 /// Expired last events that one new event removes. This and the next number decide what the replicated
 /// state is: they cannot change without a protocol version.
@@ -25,6 +27,9 @@ const KEEP_FIRST: u64 = 1;
 const REPLACE: u64 = 2;
 const KEEP_LATEST: u64 = 3;
 
+/// The proxies of all channels.
+pub(in crate::machine) type Proxies = BTreeMap<ProxyId, Arc<Proxy>>;
+
 /// A channel's state about subjects that is neither stored nor hashed.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SubjectCounts {
@@ -34,11 +39,12 @@ pub(super) struct SubjectCounts {
     cancellations: u64,
     /// Events that the current command has cancelled, and has yet to settle.
     unsettled: Vec<Seq>,
-    /// Events that the current command has appended, and has yet to mark as obsolete.
+    /// Events that the current command has found superseded, and has yet to mark as obsolete.
     late: Vec<LateEvent>,
 }
 
-/// An event that crossed a bridge after the one that supersedes it.
+/// An event that a newer one supersedes: it has crossed a bridge after that one, or with `keep_first` some
+/// proxy is late with it.
 #[derive(Debug, Clone)]
 pub(in crate::machine) struct LateEvent {
     pub seq: Seq,
@@ -147,12 +153,33 @@ impl Channel {
     }
 
     /// With `keep_first`, the pending event of which this one is a duplicate.
-    pub(in crate::machine) fn pending_of_subject(&self, event: &[u8]) -> Option<Seq> {
+    pub(in crate::machine) fn pending_of_subject(
+        &self,
+        event: &[u8],
+        proxies: &Proxies,
+    ) -> Option<Seq> {
         if !self.keeps_first() {
             return None;
         }
         let seq = self.slots.subjects.latest(SubjectKey::read(event)?)?;
-        (self.slot(seq)?.waiting > 0 && !self.is_cancelled(seq)).then_some(seq)
+        let slot = self.slot(seq).filter(|slot| slot.waiting > 0 && !self.is_cancelled(seq))?;
+        let kind = self.type_of(&slot);
+        // What a proxy with a filter has settled, it may never have selected. A bridge only forwards events.
+        let will_not_run_it = |proxy: &Arc<Proxy>| {
+            let has_settled = proxy.content_filter().is_none() && proxy.settled.is_settled(seq);
+            (has_settled || seq < proxy.start_seq())
+                && proxy.selection.interest.wants(kind.borrow())
+                && !is_of_bridge(proxy.name())
+        };
+        let is_free = self.frees_subjects_early()
+            && (self.slots.subjects.is_finished(seq)
+                || self.proxies.values().filter_map(|id| proxies.get(id)).any(will_not_run_it));
+        (!is_free).then_some(seq)
+    }
+
+    /// Whether it has `keep_first`, and the first proxy that is done with an event frees its subject.
+    pub(in crate::machine) fn frees_subjects_early(&self) -> bool {
+        self.keeps_first() && !self.slots.level.follows(OldRule::AnyProxyHoldsASubject)
     }
 
     /// Like `Slots::append`, and applies the rules and limits of subjects to each event.
@@ -226,6 +253,9 @@ impl Channel {
             }
             self.slots.subjects.order.remove(earlier);
             let is_pending = self.slot(earlier).is_some_and(|slot| slot.waiting > 0);
+            if is_pending && self.frees_subjects_early() {
+                self.note_superseded(earlier, seq);
+            }
             // With `keep_latest` a settled event is recorded too, because a seek can make it pending.
             if records_order && (is_pending || self.keeps_latest()) && !self.is_cancelled(earlier) {
                 self.slots.subjects.order.insert(earlier, Record::Earlier(subject));
@@ -239,7 +269,7 @@ impl Channel {
         }
         let is_kept = self.keeps_last();
         if uses_subjects(&self.qos) {
-            self.slots.subjects.insert(Entry { seq, subject, is_kept });
+            self.slots.subjects.insert(Entry { seq, subject, is_kept, is_finished: false });
         }
         if is_kept {
             self.slots.keep(seq);
@@ -250,7 +280,13 @@ impl Channel {
 
     fn record_late(&mut self, seq: Seq, subject: SubjectKey, newer: Seq) {
         self.slots.subjects.order.insert(seq, Record::Late(subject));
-        if let Some(slot) = self.subject_superseded_by(newer).and(self.slot(newer)) {
+        if self.subject_superseded_by(newer).is_some() {
+            self.note_superseded(seq, newer);
+        }
+    }
+
+    fn note_superseded(&mut self, seq: Seq, newer: Seq) {
+        if let Some(slot) = self.slot(newer) {
             let newer_type = self.type_of(&slot);
             self.subject_counts.late.push(LateEvent { seq, newer, newer_type });
         }
@@ -261,7 +297,7 @@ impl Channel {
         !(self.subject_counts.unsettled.is_empty() && self.subject_counts.late.is_empty())
     }
 
-    /// The superseded events that came late since the last call.
+    /// The events that were found superseded since the last call.
     pub(in crate::machine) fn take_late(&mut self) -> Vec<LateEvent> {
         std::mem::take(&mut self.subject_counts.late)
     }

@@ -12,6 +12,7 @@
 //! whose contents do not match the stored hash.
 
 mod allowances;
+mod duplicates;
 mod extension;
 mod moves;
 mod pages;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::allowances::AllowanceSection;
+use super::duplicates::DuplicateSection;
 use super::extension::Extension;
 use super::moves::MoveSection;
 use super::pages::{LossSection, PageSection};
@@ -312,5 +313,12 @@ pub(super) const SECTIONS: &[Section] = &[
             machine.level = ProtocolLevel::V19;
             Ok(())
         },
+    },
+    // The contents of ids, and the subjects that a proxy with a filter has freed.
+    Section {
+        version: 41,
+        is_needed: DuplicateSection::is_needed,
+        write: |machine, out| put(out, &DuplicateSection::of(machine)),
+        read: |machine, rest| take::<DuplicateSection>(rest)?.restore(machine),
     },
 ];

@@ -139,11 +139,12 @@ fn status_of(code: Code) -> StatusCode {
 
 impl From<Rejection> for ApiError {
     fn from(Rejection { code, message, hint, cause, .. }: Rejection) -> ApiError {
-        let status = match cause.as_deref() {
-            Some(Cause::IndexBuilding { .. }) => StatusCode::SERVICE_UNAVAILABLE,
-            _ => status_of(code),
+        let (status, code) = match cause.as_deref() {
+            Some(Cause::IndexBuilding { .. }) => (StatusCode::SERVICE_UNAVAILABLE, code.as_str()),
+            Some(Cause::IdConflict { .. }) => (StatusCode::CONFLICT, "id_conflict"),
+            _ => (status_of(code), code.as_str()),
         };
-        ApiError { cause, ..ApiError::new(status, code.as_str(), message).hint(hint) }
+        ApiError { cause, ..ApiError::new(status, code, message).hint(hint) }
     }
 }
 

@@ -6,15 +6,13 @@
 //! | `options` | reads the query |
 //! | `events`, `plain`, `extensions` | make the events of a request, and check all before any is published |
 //! | `publishers` | the lanes that the requests of one account share |
-//! | `dedup_ids` | makes a busy channel remember more ids |
-//! | `event_warnings` | warns of priorities and times that have no effect |
+//! | `event_warnings` | warns of versions that can fall |
 //! | `answer` | turns the outcome of each event into a status and a body |
 //! | `transactions` | the route that publishes and acknowledges in one step |
 //! | `expect` | publishes an event that expects a version, as a transaction |
 //! | `stored_ids` | finds the ids of a repeated transaction's events |
 
 pub(super) mod answer;
-pub(super) mod dedup_ids;
 mod event_warnings;
 mod events;
 mod expect;
@@ -64,7 +62,7 @@ struct AnyBytes(#[expect(dead_code, reason = "only the OpenAPI document has it")
 /// token may also be the parameter `access_token`, or the password of Basic credentials.
 ///
 /// A repeat of a CloudEvent's `source` and `id`, or of an `Idempotency-Key`, within the channel's
-/// `dedup_window` is not published again.
+/// `dedup_window` is not published again. Another event under such an id is refused with 409 `id_conflict`.
 #[utoipa::path(
     post,
     path = "/v1/channels/{channel}/events",
@@ -157,20 +155,20 @@ async fn publish_as(
     let (bytes, mut warnings) = (std::mem::take(&mut body.bytes), Warnings::default());
     let options = Options::parse(&head, &mut warnings)?;
     let expect = options.expect;
+    let has_foreign_id = options.attributes.id_header.is_some();
     let events = events::read(mode, (&head, options, bytes), event_bytes_max, &mut warnings)?;
     if let Some(version) = expect {
         // Boxed, so that it does not add to the size of every request.
         return Box::pin(expect::publish(&caller, &channel, &events, version, warnings)).await;
     }
     let mut outcomes = publishers::publish(caller.account(), &channel, &events).await?;
+    if has_foreign_id {
+        outcomes.take_conflicts_as_repeats();
+    }
     if outcomes.is_unconsumed {
         // Boxed, so that this rare path does not add to the size of every request.
         outcomes.is_unconsumed =
             !Box::pin(qos_warnings::keeps_last(&caller.admin(), &channel)).await;
-    }
-    dedup_ids::count(&caller, &channel, &events);
-    if outcomes.each.iter().all(Result::is_ok) {
-        event_warnings::check(&caller, &channel, &events, &mut warnings).await;
     }
     Ok(answer::of(&events, outcomes, warnings))
 }

@@ -3,13 +3,10 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::AdminClient;
 use crate::core::filter::{Filter, ParseError};
-use crate::support::event_times::UNIX_SECONDS;
 use crate::support::qos_warnings;
-use crate::transport::Network;
-use crate::types::{ForecastWarning, QosKey, Start};
-use crate::wire::admin::{QosSpec, Target};
+use crate::types::{ForecastWarning, QosKey};
+use crate::wire::admin::QosSpec;
 
 /// The warnings of one answer. Further ones are left out.
 const WARNINGS_MAX: usize = 8;
@@ -56,28 +53,20 @@ impl Warnings {
         }
     }
 
-    pub fn check_start(&mut self, start: Start) {
-        if let Start::Time(time) = start
-            && UNIX_SECONDS.contains(&time)
-        {
-            let hint = format!("for Unix seconds write time:{time}000");
-            self.add(Warning::new(format!("time:{time} is in 1970"), hint));
-        }
-    }
-
-    /// Checks the properties that were just set at a target.
-    pub async fn check_qos(
-        &mut self,
-        admin: &AdminClient<Network>,
-        target: &Target,
-        set: &[QosKey],
-    ) {
-        self.add_all(qos_warnings::of_settings(admin, target, set).await);
-    }
-
-    /// Checks the units of properties, as the request has written them.
+    /// Checks the units of properties, as the request has written them. Its numbers are milliseconds.
     pub fn check_units(&mut self, spec: &QosSpec) {
         self.add_all(qos_warnings::of_values(spec));
+        for (name, ms) in spec {
+            let key = name.parse::<QosKey>().ok();
+            if let Some((key, loss)) = key.and_then(|key| Some((key, key.loss_without_unit(ms)?))) {
+                let message =
+                    format!("{key}={ms} has no unit, so it is milliseconds: {loss} after {ms} ms");
+                self.add(Warning::new(
+                    message,
+                    format!("write \"{ms}s\" for seconds, or \"{ms}ms\""),
+                ));
+            }
+        }
     }
 
     /// Adds the warnings of a forecast.

@@ -177,6 +177,9 @@ impl Session {
         let types =
             filter::with_existing_text(types, view.proxy_filter(channel_id, &name).as_deref());
         let command = Command::CreateProxy { channel: channel_id, name, start, admin, qos, types };
+        if let Err(rejection) = view.check_given_values(&command) {
+            return self.attach_failed(&attach, true, rejection);
+        }
         self.propose(command, Pending::Attach { attach: Box::new(attach), channel: channel.id });
     }
 

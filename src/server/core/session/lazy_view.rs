@@ -8,6 +8,7 @@ use super::view::{
 };
 use crate::core::access::Principal;
 use crate::core::delivery::{Cluster, Handle};
+use crate::core::machine::Command;
 use crate::types::{
     ChannelId, Code, LaneId, LaneQos, MemberCluster, Name, ProxyId, Rejection, Seq, Timestamp,
     TokenDigest,
@@ -70,6 +71,10 @@ impl<C: Cluster> View for LazyView<'_, C> {
 
     fn check_append(&self, channel: ChannelId, has_subject: bool) -> Result<(), Rejection> {
         self.cluster.read(|machine| machine.check_append(channel, has_subject))
+    }
+
+    fn check_given_values(&self, command: &Command) -> Result<(), Rejection> {
+        self.cluster.read(|machine| machine.check_given_values(command))
     }
 
     fn indexes_keys(&self, channel: ChannelId) -> bool {

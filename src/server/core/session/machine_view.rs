@@ -6,7 +6,7 @@ use super::view::{
     ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
 };
 use crate::core::access::Principal;
-use crate::core::machine::{Lane, Machine};
+use crate::core::machine::{Command, Lane, Machine};
 use crate::types::{
     ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, QosKey, Rejection, Seq, Side,
     Timestamp, TokenDigest,
@@ -79,6 +79,10 @@ impl View for MachineView<'_> {
 
     fn check_append(&self, channel: ChannelId, has_subject: bool) -> Result<(), Rejection> {
         self.0.check_append(channel, has_subject)
+    }
+
+    fn check_given_values(&self, command: &Command) -> Result<(), Rejection> {
+        self.0.check_given_values(command)
     }
 
     fn indexes_keys(&self, channel: ChannelId) -> bool {

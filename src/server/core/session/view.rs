@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::core::access::Principal;
+use crate::core::machine::Command;
 use crate::types::{
     ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq, Timestamp,
     TokenDigest,
@@ -51,6 +52,9 @@ pub trait View {
 
     /// Refuses an event of a user that may only append, if it could replace or discard another one.
     fn check_append(&self, channel: ChannelId, has_subject: bool) -> Result<(), Rejection>;
+
+    /// Refuses a command that gives a property a value which would have no effect.
+    fn check_given_values(&self, command: &Command) -> Result<(), Rejection>;
 
     /// Whether the channel has an index of keys.
     fn indexes_keys(&self, channel: ChannelId) -> bool;

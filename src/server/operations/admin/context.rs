@@ -387,6 +387,7 @@ impl AdminContext {
     /// Proposes a command, unless `loss_protection` forbids it. A rejection by the state machine becomes
     /// the error.
     pub async fn execute(&self, command: Command) -> Result<Reply, Rejection> {
+        self.replica().read(|machine| machine.check_given_values(&command))?;
         self.check_loss_protection(&command).await?;
         self.execute_unchecked(command).await
     }

@@ -149,6 +149,7 @@ fn try_step(trial: &mut Trial, index: usize, step: Step) -> Result<(), Rejection
     match step {
         Step::Change(draft) => {
             let command = draft(trial.machine())?;
+            trial.machine().check_given_values(&command)?;
             trial.apply(index, &command)
         }
         Step::Purge(channel, proxy, has_filter) => {

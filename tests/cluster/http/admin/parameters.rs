@@ -50,8 +50,9 @@ async fn reading_takes_any_parameter_and_mistakes_get_warnings() {
         POST /channels/default/proxies/p/purge {"filter":"a OR b AND c"} -> 200 MIXED
         PUT /channels/default/admins/consumer/a {"filter":"a OR b AND c"} -> 201 MIXED
         PUT /channels/default/admins/consumer/a {"filter":"a OR b AND c"} -> 200 MIXED
-        POST /channels/default/proxies/p/seek {"from":"time:1800000000"} -> 200 {"warnings":[{"message":"~run again"},{"message":"~1970"}]}
-        POST /channels/default/events/batch [{"specversion":"1.0","id":"1","source":"/","type":"t","aqstartms":1800000000}] -> 200 {"warnings":[{"message":"~1970"}]}
+        POST /channels/default/proxies/p/seek {"from":"time:1800000000"} -> 400 {"error":{"message":"~1970"}}
+        POST /channels/default/proxies/p/seek {"from":"all"} -> 200 {"warnings":[{"message":"~run again"}]}
+        POST /channels/default/events/batch [{"specversion":"1.0","id":"1","source":"/","type":"t","aqstartms":1800000000}] -> 400 {"error":{"message":"~1970"}}
         POST /channels/default/proxies/p/settle {"ack":["x"],"delay_ms":1} -> 200 {"warnings":[{"hint":"~nack"}]}
         POST /users {"name":"ann"} -> 201 {"warnings":[{"hint":"~client_token_file"}]}
         POST /channels/default/proxies/p/suspend null -> 200

@@ -18,7 +18,8 @@ fn causes(name: &str, number: u64) -> Vec<Cause> {
         causes.push(match causes.last().unwrap() {
             Cause::ClosedByOperator => Cause::QueueFull { name: name() },
             Cause::QueueFull { .. } => Cause::IndexBuilding { behind: number },
-            Cause::IndexBuilding { .. } => Cause::UnknownUser { name: name() },
+            Cause::IndexBuilding { .. } => Cause::IdConflict { seq: number },
+            Cause::IdConflict { .. } => Cause::UnknownUser { name: name() },
             Cause::UnknownUser { .. } => Cause::UserExists { name: name() },
             Cause::UserExists { .. } => Cause::UnknownSchedule { name: name() },
             Cause::UnknownSchedule { .. } => Cause::UnknownWebhook { name: name() },
@@ -57,6 +58,7 @@ fn the_words_of_each_cause_are_those_of_protocol_18() {
         (Code::ShuttingDown, "an operator closed this connection"),
         (Code::ChannelFull, "channel 'a' is full: "),
         (Code::Overloaded, "the index of keys is being built, and "),
+        (Code::BadRequest, "the id belongs to event 5, which is stored and has other content"),
         (Code::BadRequest, "there is no user 'a'"),
         (Code::BadRequest, "user 'a' already exists"),
         (Code::BadRequest, "the channel has no schedule 'a'"),

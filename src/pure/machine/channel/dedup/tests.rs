@@ -17,13 +17,14 @@ fn at_most(keys_max: usize) -> Retention {
 fn filled(count: usize) -> Dedup {
     let mut dedup = Dedup::default();
     for seq in 1..=count as u64 {
-        dedup.insert(CHANNEL, key(seq), seq, (at_most(count), Timestamp(0)));
+        dedup.insert(CHANNEL, (key(seq), None), seq, (at_most(count), Timestamp(0)));
     }
     dedup
 }
 
 fn reloaded(dedup: &Dedup) -> Dedup {
     let mut loaded: Dedup = postcard::from_bytes(&postcard::to_stdvec(dedup).unwrap()).unwrap();
+    loaded.contents = postcard::from_bytes(&postcard::to_stdvec(&dedup.contents).unwrap()).unwrap();
     assert!(loaded.is_sound(u64::MAX));
     loaded.resum(CHANNEL);
     assert_eq!(loaded.hash(), dedup.hash());
@@ -42,19 +43,26 @@ fn it_answers_and_is_stored_as_a_plain_list_whatever_clones_exist() {
             now = now.plus_millis(if rng.u8(..100) == 0 { 700 } else { rng.u64(..10) });
             let key = key(rng.u64(..100));
             let first = list.iter().find(|seen| seen.key == key && retention.covers(seen, now));
-            assert_eq!(dedup.find(key, WINDOW_MS, now), first.map(|seen| seen.seq), "seed {seed}");
+            assert_eq!(
+                dedup.find(key, WINDOW_MS, now),
+                first.map(|seen| (seen.seq, None)),
+                "seed {seed}"
+            );
             if first.is_none() {
                 list.retain(|seen| retention.covers(seen, now));
                 list.push_back(Seen { key, seq, accepted: now });
                 early += list.drain(..list.len().saturating_sub(retention.keys_max)).count();
-                dedup.insert(CHANNEL, key, seq, (retention, now));
+                dedup.insert(CHANNEL, (key, None), seq, (retention, now));
             }
             if rng.u8(..20) == 0 {
                 let next = rng.bool().then(|| (dedup.clone(), list.clone()));
                 if let Some((dedup, list)) = std::mem::replace(&mut clone, next) {
                     assert_eq!(postcard::to_stdvec(&dedup), postcard::to_stdvec(&list));
                     let found = |seen: &Seen| dedup.find(seen.key, WINDOW_MS, seen.accepted);
-                    assert!(list.iter().all(|seen| found(seen) == Some(seen.seq)), "seed {seed}");
+                    assert!(
+                        list.iter().all(|seen| found(seen) == Some((seen.seq, None))),
+                        "seed {seed}"
+                    );
                 }
             }
         }
@@ -71,14 +79,14 @@ fn many_keys_are_forgotten_in_small_steps() {
         [((at_most(100), Timestamp(0)), 100, COUNT + 1 - 100), (expired, 1, 0)]
     {
         let mut dedup = filled(COUNT);
-        dedup.insert(CHANNEL, key(0), COUNT as u64 + 1, (retention, now));
+        dedup.insert(CHANNEL, (key(0), None), COUNT as u64 + 1, (retention, now));
         assert_eq!(dedup.seen.len(), COUNT + 1 - FORGOTTEN_PER_KEY);
         dedup.sweep(CHANNEL, retention, now);
         assert_eq!(dedup.seen.len(), COUNT + 1 - FORGOTTEN_PER_KEY - FORGOTTEN_PER_SWEEP);
         dedup.sweep(CHANNEL, retention, now);
         assert!(!dedup.needs_sweep(retention, now));
         assert_eq!((dedup.seen.len(), dedup.forgotten_early), (left, early as u64));
-        assert_eq!(reloaded(&dedup).find(key(0), WINDOW_MS, now), Some(COUNT as u64 + 1));
+        assert_eq!(reloaded(&dedup).find(key(0), WINDOW_MS, now), Some((COUNT as u64 + 1, None)));
     }
 }
 
@@ -93,7 +101,7 @@ fn the_default_number_of_keys_is_never_swept() {
 #[test]
 fn the_span_is_from_the_oldest_key_to_the_newest() {
     let mut dedup = filled(1);
-    dedup.insert(CHANNEL, key(2), 2, (at_most(2), Timestamp(0).plus_millis(30)));
+    dedup.insert(CHANNEL, (key(2), None), 2, (at_most(2), Timestamp(0).plus_millis(30)));
     assert_eq!(dedup.usage(), DedupUsage { keys: 2, span_ms: 30, forgotten_early: 0 });
 }
 
@@ -101,6 +109,42 @@ fn the_span_is_from_the_oldest_key_to_the_newest() {
 fn the_most_keys_are_stored_and_loaded() {
     let loaded = reloaded(&filled(limits::DEDUP_KEYS_CEILING));
     for seq in [1, 500_000, limits::DEDUP_KEYS_CEILING as u64] {
-        assert_eq!(loaded.find(key(seq), WINDOW_MS, Timestamp(0)), Some(seq));
+        assert_eq!(loaded.find(key(seq), WINDOW_MS, Timestamp(0)), Some((seq, None)));
+    }
+}
+
+#[test]
+fn contents_and_freed_keys_agree_with_a_plain_list_across_reloads() {
+    for seed in 0..50 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let (mut dedup, retention, now) = (Dedup::default(), at_most(40), Timestamp(1));
+        // Each key with its event and its content. A freed one has no key.
+        let mut list = VecDeque::<(Option<DedupKey>, Seq, Option<ContentHash>)>::new();
+        let first_compared = rng.u64(1..80);
+        for seq in 1..500 {
+            let key = key(rng.u64(..60));
+            let known = list.iter().find(|entry| entry.0 == Some(key));
+            let known = known.map(|(_, seq, content)| (*seq, *content));
+            assert_eq!(dedup.find(key, WINDOW_MS, now), known, "seed {seed}");
+            if known.is_none() {
+                let content = (seq >= first_compared).then(|| ContentHash([rng.u8(..); 4]));
+                dedup.insert(CHANNEL, (key, content), seq, (retention, now));
+                while list.len() >= 40 || list.front().is_some_and(|entry| entry.0.is_none()) {
+                    list.pop_front();
+                }
+                list.push_back((Some(key), seq, content));
+            }
+            if rng.u8(..10) == 0 {
+                let first = seq.saturating_sub(rng.u64(..90));
+                let freed = first..=first + rng.u64(..5);
+                dedup.free(CHANNEL, SeqRange { first, last: *freed.end() });
+                for entry in list.iter_mut().filter(|entry| freed.contains(&entry.1)) {
+                    entry.0 = None;
+                }
+            }
+            if rng.u8(..20) == 0 {
+                dedup = reloaded(&dedup);
+            }
+        }
     }
 }

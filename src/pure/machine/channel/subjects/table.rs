@@ -48,13 +48,18 @@ pub struct Entry {
     pub subject: SubjectKey,
     /// Whether `keep_last` retains it.
     pub is_kept: bool,
+    /// With `keep_first`, whether a proxy with a filter has selected and settled it. Serialized in a separate
+    /// snapshot section.
+    #[serde(skip)]
+    pub is_finished: bool,
 }
 
 impl Entry {
     fn term(&self) -> u64 {
         let SubjectKey(DedupKey(hash)) = self.subject;
         let words = [self.seq, (hash >> 64) as u64, hash as u64, self.is_kept.into()];
-        state_hash::of_words(HashKind::Subject, words)
+        let kind = if self.is_finished { HashKind::FinishedSubject } else { HashKind::Subject };
+        state_hash::of_words(kind, words)
     }
 }
 
@@ -100,8 +105,32 @@ impl SubjectTable {
         if let Some(Record::Earlier(subject)) = self.order.get(seq) {
             return Some(subject);
         }
+        self.entry(seq).map(|entry| entry.subject)
+    }
+
+    fn entry(&self, seq: Seq) -> Option<&Entry> {
         let block = self.blocks.get(&(seq / BLOCK_SEQS))?;
-        Some(block[block.binary_search_by_key(&seq, |entry| entry.seq).ok()?].subject)
+        block.get(block.binary_search_by_key(&seq, |entry| entry.seq).ok()?)
+    }
+
+    /// Whether an event is its subject's latest, and was [finished](SubjectTable::finish).
+    pub fn is_finished(&self, seq: Seq) -> bool {
+        self.entry(seq).is_some_and(|entry| entry.is_finished)
+    }
+
+    /// Marks the entries of these events as finished.
+    pub fn finish(&mut self, events: SeqRange) {
+        for (_, block) in
+            self.blocks.range_mut(events.first / BLOCK_SEQS..=events.last / BLOCK_SEQS)
+        {
+            let from = block.partition_point(|entry| entry.seq < events.first);
+            let to = block.partition_point(|entry| entry.seq <= events.last);
+            for entry in &mut Arc::make_mut(block)[from..to] {
+                self.sum.remove(entry.term());
+                entry.is_finished = true;
+                self.sum.add(entry.term());
+            }
+        }
     }
 
     /// The first known event of a subject in a range.

@@ -114,9 +114,6 @@ async fn create_admin(
         Err(error) if has_code(&error, Code::AdminExists) => {}
         outcome => {
             let ((head, created), filter) = (split(outcome?), wanted.filter().map(String::from));
-            let set: Vec<_> = qos.entries().map(|(key, _)| key).collect();
-            let target = crate::wire::admin::Target::Admin { channel, side, admin: name };
-            warnings.check_qos(&admin, &target, &set).await;
             return made(
                 true,
                 &with(&head, warnings.about(AdminView { admin: created.admin, filter })),

@@ -93,10 +93,6 @@ async fn create_channel(
         Err(error) if has_code(&error, Code::ChannelExists) => admin.channel(&channel).await?,
         outcome => {
             let (head, created) = super::split(outcome?);
-            let set: Vec<_> = qos.entries().map(|(key, _)| key).collect();
-            warnings
-                .check_qos(&admin, &crate::wire::admin::Target::Channel { channel }, &set)
-                .await;
             return made(true, &super::with(&head, warnings.about(created)));
         }
     };

@@ -168,7 +168,6 @@ async fn create_proxy(
 ) -> Reply {
     let input = body.qos.unwrap_or_default();
     let qos = input.qos(Level::Proxy)?;
-    let set: Vec<_> = qos.entries().map(|(key, _)| key).collect();
     let spec = ProxySpec {
         name,
         start: body.from.unwrap_or_default().0,
@@ -178,7 +177,6 @@ async fn create_proxy(
     };
     let (admin, filter) = (caller.admin(), spec.types.filter().map(String::from));
     let mut warnings = Warnings::of_filter(filter.as_deref());
-    warnings.check_start(spec.start);
     warnings.add_forecast(start_warnings(&admin, &channel, spec.start, Some(&spec)).await);
     warnings.check_units(&input.0);
     let (answer, webhook, secret) = match body.webhook {
@@ -197,8 +195,6 @@ async fn create_proxy(
         admin.proxy_filters(&channel, &proxy.proxy.name).await.ok().map(|answer| answer.value);
     let filters = filters.and_then(|all| all.proxy(&proxy.proxy.name).map(FilterFields::of));
     let filters = filters.unwrap_or(FilterFields { filter, ..FilterFields::default() });
-    let target = crate::wire::admin::Target::Proxy { channel, proxy: proxy.proxy.name.clone() };
-    warnings.check_qos(&admin, &target, &set).await;
     let (is_new, ready) = (proxy.created, ProxyReady { proxy, filters, webhook, secret });
     uncached(made(is_new, &with(&head, warnings.about(ready))))
 }
@@ -324,8 +320,7 @@ async fn seek_proxy(
 ) -> Reply {
     let start = body.from.0;
     let admin = caller.admin();
-    let (mut outlook, result) = Outlook::of(actions::seek(&admin, &channel, &name, start).await?);
-    outlook.warnings.check_start(start);
+    let (outlook, result) = Outlook::of(actions::seek(&admin, &channel, &name, start).await?);
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }

@@ -54,13 +54,12 @@ struct QosChanged {
     request_body(content = QosInput, example = json!({"max_deliveries": 5, "ack_wait": "1m"})),
     responses((status = 200, description = "The new properties.", body = Answer<WithLosses<QosChanged>>)))]
 async fn set_target_qos(caller: Caller, Named(target): Named, Json(body): Json<QosInput>) -> Reply {
-    let set: Vec<_> = body.entries(target.level())?.iter().map(|entry| entry.key()).collect();
+    body.entries(target.level())?;
     let admin = caller.admin();
     let (mut outlook, result) = Outlook::of(actions::set_qos(&admin, &target, &body.0).await?);
     outlook.warnings.check_units(&body.0);
     let (answer, cut) = result.await?;
     let (head, values) = split(answer);
-    outlook.warnings.check_qos(&admin, &target, &set).await;
     ok(&outlook.added_to(with(&head, QosChanged { values, cut })))
 }
 

@@ -59,7 +59,6 @@ impl Selection {
             }
         }
         warnings.check_filter(selection.filter.as_deref());
-        warnings.check_start(selection.from.unwrap_or_default());
         Ok(selection)
     }
 }

@@ -7,8 +7,6 @@
 //! | some accepted, the others refused for good | 409 |
 //! | otherwise | 504: a repeat under the same ids completes the request |
 
-use std::time::SystemTime;
-
 use aqueduct_client::unstable::read_subject;
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderValue, StatusCode};
@@ -22,7 +20,6 @@ use crate::adapters::http::ApiError;
 use crate::adapters::http::error::json_response;
 use crate::adapters::http::warning::{Warning, Warnings};
 use crate::client::{Ack, ExpiredOnArrival, PublishError};
-use crate::support::event_times::time_warning;
 use crate::types::{Code, EventBytes, Placement, Rejection, Timestamp};
 
 const REPEAT: &str = "send the request again; events with the same ids are not published twice";
@@ -72,7 +69,8 @@ pub struct Accepted {
     #[serde(skip_serializing_if = "StoredId::is_as_sent")]
     #[schema(value_type = Option<String>, required = false)]
     id: StoredId,
-    /// Present if the event's stop time had passed when it arrived.
+    /// Present if the event's stop time had passed when it arrived. After `cluster finish-upgrade`, such an
+    /// event is refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     expired: Option<Expired>,
 }
@@ -117,7 +115,6 @@ pub fn of(
     let paired = events.iter().zip(&each);
     let Some(error) = summary(&errors, events.len()) else {
         let accepted = paired.filter_map(|(event, ack)| Some(accepted(event, ack.as_ref().ok()?)));
-        check_times(events, &mut warnings);
         if is_unconsumed {
             let message =
                 "the channel has no consumers; events are kept only within its history limits";
@@ -150,21 +147,12 @@ pub fn of(
     response
 }
 
-/// Whether an event has met a limit on types or subjects, which other events need not meet.
+/// Whether an event was refused for its id, its times, or a limit on types or subjects, which other events need
+/// not meet.
 fn is_limit_of_one(refusal: &Rejection) -> bool {
     refusal.code == Code::TooManyTypes
-        || (refusal.code == Code::ChannelFull && refusal.expected.is_some())
-}
-
-/// Warns of start and stop times that are likely mistakes.
-pub fn check_times(events: &[EventBytes], warnings: &mut Warnings) {
-    for qos in events.iter().map(EventBytes::qos).filter(|qos| qos.start_ms > 0 || qos.stop_ms > 0)
-    {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        if let Some(message) = time_warning(qos, 0, now.as_millis() as u64) {
-            warnings.add(Warning::new(message, "check aqstartms, aqstopms and aqtimeoutms"));
-        }
-    }
+        || (matches!(refusal.code, Code::ChannelFull | Code::BadRequest)
+            && refusal.expected.is_some())
 }
 
 fn accepted(event: &EventBytes, ack: &Ack, expired: Option<ExpiredOnArrival>) -> Accepted {

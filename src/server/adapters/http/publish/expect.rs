@@ -3,9 +3,9 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use super::answer::{self, Published};
+use super::answer::Published;
+use super::event_warnings;
 use super::stored_ids::StoredId;
-use super::{dedup_ids, event_warnings};
 use crate::adapters::http::error::json_response;
 use crate::adapters::http::warning::Warnings;
 use crate::adapters::http::{ApiError, Caller, limits};
@@ -41,9 +41,6 @@ pub async fn publish(
     for placement in &mut committed.accepted {
         placement.duplicate |= committed.repeated && is_named;
     }
-    dedup_ids::count(caller, channel, events);
-    answer::check_times(events, &mut warnings);
-    event_warnings::check(caller, channel, events, &mut warnings).await;
     event_warnings::check_versions(caller, channel, &mut warnings).await;
     let published = Published::at(&committed.accepted, vec![StoredId::AsSent], warnings);
     Ok(json_response(StatusCode::OK, &published))

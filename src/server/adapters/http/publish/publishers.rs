@@ -17,7 +17,7 @@ use crate::adapters::http::error::no_leader;
 use crate::adapters::http::{ApiError, limits};
 use crate::client::{Ack, Client, ExpiredOnArrival, PublishError, PublishOptions, Publisher};
 use crate::types::limits::{LANE_IN_FLIGHT_MAX, LANES_PER_SESSION_MAX};
-use crate::types::{Code, EventBytes, Name, Rejection};
+use crate::types::{Cause, Code, EventBytes, LaneId, Name, Rejection};
 
 /// Bytes of unanswered events per account and channel. The events are [`LANE_IN_FLIGHT_MAX`] at most.
 pub const UNANSWERED_BYTES_MAX: usize = 16 << 20;
@@ -37,6 +37,20 @@ pub struct Outcomes {
     pub is_unconsumed: bool,
     /// The lane's latest report of expired events, which may be about another request.
     pub expired: Option<ExpiredOnArrival>,
+}
+
+impl Outcomes {
+    /// Answers each event under a known id as a duplicate, whatever it says. That is for senders which cannot be
+    /// changed, and whose repeats may differ.
+    pub fn take_conflicts_as_repeats(&mut self) {
+        for outcome in &mut self.each {
+            if let Err(PublishError::Refused(refusal)) = &*outcome
+                && let Some(&Cause::IdConflict { seq }) = refusal.cause()
+            {
+                *outcome = Ok(Ack { lane: LaneId::default(), sequence: 0, seq, duplicate: true });
+            }
+        }
+    }
 }
 
 /// Publishes `events` in their order.

@@ -1,6 +1,6 @@
 //! `POST /v1/transactions`: acknowledges and publishes events, all or none.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use axum::extract::Request;
 use axum::http::header::RETRY_AFTER;
@@ -12,9 +12,9 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::answer::{self, Published};
+use super::answer::Published;
 use super::stored_ids::{self, StoredId};
-use super::{dedup_ids, event_warnings, events};
+use super::{event_warnings, events};
 use crate::adapters::http::body::Body;
 use crate::adapters::http::error::json_response;
 use crate::adapters::http::event::CloudEvent;
@@ -24,7 +24,7 @@ use crate::adapters::http::warning::Warnings;
 use crate::adapters::http::{Api, ApiError, Caller, limits};
 use crate::client::{Transaction, TransactionError};
 use crate::core::access::Need;
-use crate::types::{Event, EventBytes, Name, Right, TransactionItem};
+use crate::types::{Event, Name, Right, TransactionItem};
 use crate::wire::Transact;
 
 const ID_BYTES_MAX: usize = 256;
@@ -72,7 +72,7 @@ struct TransactionFailed {
     error: ApiError,
     /// The list and the index of the item at fault, such as `{"publish": 0}`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<BTreeMap<String, u32>>)]
+    #[schema(value_type = Option<std::collections::BTreeMap<String, u32>>)]
     at: Option<TransactionItem>,
 }
 
@@ -106,7 +106,6 @@ async fn transact(caller: Caller, request: Request) -> Result<Response, Transact
     let TransactionRequest { id, ack, publish } = parse_json(&std::mem::take(&mut body.bytes))?;
     Transact::check_counts(ack.len(), publish.len()).map_err(ApiError::from)?;
     let has_id = id.is_some();
-    let relies_on_event_ids = !has_id && ack.is_empty();
     let mut transaction = begin(id)?;
     for (i, TransactionAck { channel, proxy, token }) in (0..).zip(ack) {
         let failed = |error| TransactionFailed::at(TransactionItem::Ack(i), error);
@@ -116,7 +115,6 @@ async fn transact(caller: Caller, request: Request) -> Result<Response, Transact
     }
     let mut sent = Vec::with_capacity(publish.len());
     let mut expecting = BTreeSet::new();
-    let mut by_channel = BTreeMap::<Name, Vec<EventBytes>>::new();
     for (i, TransactionEvent { channel, event, expect }) in (0..).zip(publish) {
         let failed = |error| TransactionFailed::at(TransactionItem::Publish(i), error);
         caller.require(Need::Data(Right::Append, &channel)).await.map_err(failed)?;
@@ -131,19 +129,11 @@ async fn transact(caller: Caller, request: Request) -> Result<Response, Transact
             }
             None => transaction.publish(channel.clone(), event.clone()),
         };
-        sent.push((channel.clone(), event.clone()));
-        by_channel.entry(channel).or_default().push(event);
+        sent.push((channel, event));
     }
     let client = caller.account().client().await.map_err(ApiError::from)?;
     let committed = client.transact(transaction.deadline(limits::WAIT_MAX)).await?;
     let mut warnings = Warnings::default();
-    for (channel, events) in &by_channel {
-        if relies_on_event_ids {
-            dedup_ids::count(&caller, channel, events);
-        }
-        answer::check_times(events, &mut warnings);
-        event_warnings::check(&caller, channel, events, &mut warnings).await;
-    }
     for channel in &expecting {
         event_warnings::check_versions(&caller, channel, &mut warnings).await;
     }

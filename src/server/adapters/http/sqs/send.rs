@@ -6,7 +6,7 @@ use super::error::{Error, Kind};
 use super::message::{Outgoing, Sent};
 use super::queue::Queue;
 use super::{Answer, Call, Result};
-use crate::adapters::http::publish::{answer, dedup_ids, publishers};
+use crate::adapters::http::publish::{answer, publishers};
 use crate::core::access::Need;
 use crate::types::Right;
 
@@ -52,10 +52,13 @@ async fn send(
     let outcomes = match events.is_empty() {
         true => Vec::new(),
         false => {
-            publishers::publish(call.caller.account(), &queue.address.channel, &events).await?.each
+            let account = call.caller.account();
+            let mut outcomes =
+                publishers::publish(account, &queue.address.channel, &events).await?;
+            outcomes.take_conflicts_as_repeats();
+            outcomes.each
         }
     };
-    dedup_ids::count(&call.caller, &queue.address.channel, &events);
     let mut results: Vec<_> =
         checked.into_iter().map(|result| result.map(|(_, sent)| sent)).collect();
     for (result, outcome) in results.iter_mut().filter(|result| result.is_ok()).zip(outcomes) {

@@ -111,8 +111,8 @@ impl Case<'_> {
         let service = &self.proxy.service;
         let stop = (service.stop_time_supported && slot.mark.stop > Timestamp(0))
             .then_some((slot.mark.stop, "stop_time"));
-        let timeout = (service.timeout_ms > 0)
-            .then(|| (slot.accepted.plus_millis(service.timeout_ms), "timeout"));
+        let timeout =
+            service.timeout_end(slot.accepted, slot.mark.start).map(|end| (end, "timeout"));
         let end = stop.into_iter().chain(timeout).min().filter(|(at, _)| *at <= self.channel.now);
         let end = end.map(|(at, cause)| (self.channel.calendar.date(at), cause));
         let (cause, why) = match end {
