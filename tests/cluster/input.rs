@@ -176,7 +176,7 @@ async fn events_that_can_only_expire_are_refused() {
         (&["default", "x", "--stop-time", "2020-01-01T00:00:00Z"], 3, "has passed"),
         (
             &["default", "x", "--start-time", "+1h", "--event-timeout", "1m"],
-            1,
+            3,
             "expire undelivered",
         ),
         (&["brief", "x", "--start-time", "+1h"], 0, ""),
