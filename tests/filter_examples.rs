@@ -26,7 +26,10 @@ fn the_examples_have_their_results() {
     for row in table("expression") {
         let filter: Filter = row[0].parse().unwrap();
         let evaluation = filter.evaluate(&Subject::new(&event, &Origin::default(), 1));
-        let error = evaluation.error.map(|error| format!("error {}", error.kind()));
+        let error = evaluation.error.map(|error| match error.is_unknown() {
+            true => "unknown".into(),
+            false => format!("error {}", error.kind()),
+        });
         assert_eq!(error.unwrap_or(evaluation.value.to_string()), row[1], "{filter}");
     }
 }
@@ -36,7 +39,7 @@ fn mistakes_are_refused_and_their_corrections_are_not() {
     for row in table("refused") {
         assert!(Filter::parse_unchecked(&row[0]).is_ok(), "{}", row[0]);
         assert!(row[0].parse::<Filter>().is_err(), "{}", row[0]);
-        assert_eq!(row[2].parse::<Filter>().unwrap().warnings(), []);
+        row[2].parse::<Filter>().unwrap();
     }
 }
 

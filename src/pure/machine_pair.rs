@@ -252,9 +252,16 @@ impl StateView for MachinePair<'_> {
     }
 
     fn filter(&self, proxy: ProxyId) -> Option<FilterView> {
-        let ContentFilter { revision, watermark, on_error } =
+        let ContentFilter { revision, watermark, on_error, keeps_unknown } =
             self.of_proxy(proxy).proxy(proxy)?.content_filter()?;
-        Some(FilterView { revision, watermark, on_error })
+        Some(FilterView { revision, watermark, on_error, keeps_unknown })
+    }
+
+    fn chooses_on_filter_error(&self, proxy: ProxyId) -> bool {
+        self.of_proxy(proxy).proxy(proxy).is_some_and(|proxy| {
+            let channel = self.channel(proxy.channel());
+            channel.is_some_and(|of| of.chooses_on_filter_error(proxy.admin(), proxy.qos()))
+        })
     }
 
     fn on_filter_error(&self, channel: ChannelId) -> OnFilterError {

@@ -135,7 +135,7 @@ async fn a_restore_warns_of_history_past_its_retention_and_can_keep_it() {
     let mut seconds = 2;
     let (file, seq) = loop {
         seconds *= 2;
-        run(&cluster, &format!("qos set orders retention={seconds}s")).await;
+        run(&cluster, &format!("qos set orders retention={seconds}s --yes")).await;
         let seq = run(&cluster, "pub orders old").await[0]["seq"].clone();
         run(&cluster, &format!("archive run {url} --once")).await;
         let file = back_up(&cluster).await;
@@ -154,7 +154,7 @@ async fn a_restore_warns_of_history_past_its_retention_and_can_keep_it() {
             said = both(&output);
             assert!(output.status.success() && said.contains("its next sequence is"), "{said}");
             assert_eq!(said.contains(WARNING), flag.is_empty(), "{said}");
-            assert!(said.contains(&format!("retention={seconds}s")), "{said}");
+            assert!(said.contains(&format!("retention={seconds}s --yes")), "{said}");
         }
     }
 

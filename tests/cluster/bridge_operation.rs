@@ -86,7 +86,7 @@ async fn a_member_changes_and_removes_its_import_and_is_told_what_it_drops() {
         hub.lines(&["pub", "default", "x", "--type", kind]).await;
     }
     until_bridge(&site, "a paused import has a lag", |b| b["lag_events"] == 3).await;
-    site.lines(&["bridge", "set", "hq", "--filter", "type = 'wanted'"]).await;
+    site.lines(&["bridge", "set", "hq", "--filter", "type = 'wanted'", "--yes"]).await;
     until_bridge(&site, "the filter applies at the hub", |b| b["lag_events"] == 1).await;
 
     let removed = site.lines(&["bridge", "rm", "hq"]).await.remove(0);
@@ -109,14 +109,16 @@ async fn a_bridge_drains_two_full_quotas_and_waits_in_order_at_one() {
     site.lines(&["bridge", "pause", "hq"]).await;
     for cluster in [&site, &hub] {
         cluster.lines(&["pub", "default", "--count", "5", "--size", "1000"]).await;
-        cluster.lines(&["quota", "set", "q", "--channels", "default", "--max-bytes", "4KiB"]).await;
+        cluster
+            .lines(&["quota", "set", "q", "--channels", "default", "--max-bytes", "4KiB", "--yes"])
+            .await;
     }
     site.lines(&["bridge", "resume", "hq"]).await;
     until_accepted(&site, 10).await;
     until_accepted(&hub, 10).await;
 
     hub.lines(&["proxy", "create", "default", "w", "--from", "new"]).await;
-    hub.lines(&["quota", "set", "q", "--max-bytes", "1"]).await;
+    hub.lines(&["quota", "set", "q", "--max-bytes", "1", "--yes"]).await;
     site.lines(&["pub", "default", "x", "--count", "3"]).await;
     until_bridge(&site, "the bridge names the quota", |b| b.to_string().contains("quota 'q'"))
         .await;

@@ -190,13 +190,15 @@ async fn filters_and_their_errors_are_shown() {
     let (typo, large) = ("regoin = 'eu'", "data.total > 20");
     let sub = ["sub", "default", "--from", "all", "--idle-exit", "2", "--filter", typo];
     assert_says(&cluster.run(&sub).await, 0, "in all, the filter failed for 6 events");
-    let durable = cluster.run(&[&sub[..], &["--name", "typo"]].concat()).await;
-    assert_says(&durable, 0, "in all, the filter failed for 6 events");
+    let durable = [&sub[..], &["--name", "typo"]].concat();
+    assert_says(&cluster.run(&durable).await, 3, "the filter reads regoin, which none of");
+    cluster.lines(&["qos", "set", "default", "on_filter_error=dead_letter"]).await;
+    assert_says(&cluster.run(&durable).await, 0, "in all, the filter failed for 6 events");
 
-    cluster.lines(&["filter", "set", "default", large, "--admin", "default"]).await;
+    cluster.lines(&["filter", "set", "default", large, "--admin", "default", "--yes"]).await;
     let shown = one(&cluster, &["proxy", "show", "default", "typo"]).await;
     let fields = ["filter", "admin_filter", "on_filter_error", "filter_errors"];
-    assert_eq!(json!(fields.map(|field| &shown[field])), json!([typo, large, "skip", 6]));
+    assert_eq!(json!(fields.map(|field| &shown[field])), json!([typo, large, "dead_letter", 6]));
     assert_eq!(shown["last_filter_error"]["kind"], "missingAttribute");
     let create = ["admin", "create", "default", "shops", "--supplier", "--filter", "EXISTS shop"];
     cluster.lines(&create).await;

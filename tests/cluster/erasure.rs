@@ -6,7 +6,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::filters::steps::{fails, publish, run, until};
-use crate::support::{Cluster, both, secured_cluster};
+use crate::http::client::Http;
+use crate::support::{Cluster, cluster, secured_cluster};
 
 const SECRET: &str = "private-note";
 
@@ -75,7 +76,7 @@ async fn removed_events_leave_the_files_of_every_node_of_a_quiet_and_of_a_busy_c
     must(&cluster, "channel create brief").await;
     must(&cluster, &format!("pub brief {SECRET}")).await;
     assert!(has(&root, SECRET));
-    must(&cluster, "qos set brief history_age=1s").await;
+    must(&cluster, "qos set brief history_age=1s --yes").await;
     cluster.until("the busy nodes have erased", |_| !has(&root, SECRET)).await;
     drop(load);
 
@@ -143,13 +144,22 @@ async fn the_runbook_erases_a_person_from_backups_and_from_the_files_of_every_no
 }
 
 #[tokio::test]
-async fn the_filter_that_a_failed_erasure_suggests_finds_the_event() {
-    let cluster = secured_cluster(1, "").await;
-    for line in ["channel create shop", "pub shop text", r#"pub shop {"customer":"c-17"}"#] {
-        must(&cluster, line).await;
+async fn an_erasure_with_a_name_that_no_event_has_fails_before_it_erases() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "events erase default --filter data.customer='c-17'").await;
+    let events = [json!({"data": "text"}), json!({"data": {"customer": "c-17"}})];
+    publish(&cluster, "default", events).await;
+    let erase = |filter: &str| format!("events erase default --filter \"{filter}\"");
+    for filter in ["EXISTS customer AND customer = 'c-17'", "NOT EXISTS customer"] {
+        fails(&cluster, &erase(filter), 3, "reads customer, which no event").await;
     }
-    let erase = |filter| ["events", "erase", "shop", "--dry-run", "--filter", filter];
-    let refusal = both(&cluster.run(&erase("data.customer = 'c-17'")).await);
-    let suggested = refusal.rsplit('"').nth(1).expect(&refusal);
-    assert_eq!(cluster.lines(&erase(suggested)).await[0]["erased"], 1, "{refusal}");
+    let http = Http::new(&cluster.local.http_addrs()[0]);
+    for (if_any, status) in [(false, 400), (true, 200)] {
+        let body = json!({"filter": "customer = 'c-17'", "if_any": if_any});
+        http.json("POST", "/v1/channels/default/events/erase", body).await.json(status);
+    }
+    let right = erase("data.customer = 'c-17'");
+    assert_eq!(run(&cluster, &right).await[0]["erased"], 1);
+    fails(&cluster, &right, 3, "--if-any").await;
+    assert_eq!(run(&cluster, &format!("{right} --if-any")).await[0]["erased"], 0);
 }

@@ -37,13 +37,14 @@ async fn reject(cluster: &Cluster, proxy: &str, flags: &str) {
     run(cluster, &format!("nack default {proxy} {token} {flags}")).await;
 }
 
-const OUTCOMES: [Case; 14] = [
+const OUTCOMES: [Case; 15] = [
     ("done", "1", "acked", "acked"),
     ("picky", "1", "filtered", "filter"),
     ("picky", "2", "acked", "acked"),
     ("grouped", "1", "filtered", "filter"),
     ("typed", "1", "filtered", "type"),
     ("broken", "1", "filtered", "filter_error"),
+    ("unknown", "1", "filtered", "filter"),
     ("edited", "1", "filtered", "earlier_subscription"),
     ("impatient", "1", "expired", "timeout"),
     ("small", "1", "discarded", "discarded"),
@@ -64,7 +65,8 @@ async fn check_outcomes(cluster: &Cluster) {
     assert_eq!(mismatch["part"], "region = 'eu'", "{mismatch:#}");
     assert_eq!(mismatch["values"], json!({"region": "us"}));
     assert_eq!(of("grouped")["mismatch"]["admin"], "europe");
-    assert_eq!(of("broken")["mismatch"]["error"], "missingAttribute");
+    assert_eq!(of("broken")["mismatch"]["error"], "cast");
+    assert_eq!(of("unknown")["mismatch"]["values"], json!({"weight": null}));
     assert_eq!(of("failing")["dead_letter"]["reason"], "terminated by consumer: no such customer");
 
     let text = both(&cluster.run(&words("explain default 1")).await);
@@ -82,7 +84,8 @@ async fn each_outcome_is_explained_after_a_failover_too() {
         r#"picky --filter "tier = 'gold' AND region = 'eu'""#,
         "grouped --admin europe",
         "typed --type refund",
-        r#"broken --filter "weight > 1""#,
+        r#"broken --filter "region > 1" --qos on_filter_error=skip"#,
+        r#"unknown --filter "weight > 1""#,
         r#"edited --filter "region = 'eu'""#,
         "impatient --qos timeout=1ms",
         "small --qos max_events_per_consumer=2",

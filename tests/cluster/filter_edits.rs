@@ -31,16 +31,16 @@ async fn a_bridge_shows_the_filter_in_effect_and_its_errors() {
     }
     let legs = "--export default --import in --filter data.n>0";
     run(&here, &format!("bridge add hq --to {} {legs}", there.servers())).await;
-    run(&here, "filter set default data.typo>0 --proxy bridge.hq").await;
+    run(&here, "filter set default data.n/0>0 --proxy bridge.hq").await;
     publish(&here, "default", (1..=2).map(event)).await;
     let export =
-        json!({"filter": "data.typo>0", "filter_errors": 2, "last_filter_error": {"seq": 2}});
+        json!({"filter": "data.n/0>0", "filter_errors": 2, "last_filter_error": {"seq": 2}});
     let import = json!({"filter": "data.n>0", "filter_errors": null});
     until(&here, "bridge show hq", json!({"legs": [export, import]})).await;
 
     run(&here, "filter clear default --proxy bridge.hq").await;
     let text = both(&here.run(&["bridge", "show", "hq", "--output", "table"]).await);
-    assert!(!text.contains("data.typo>0"), "{text}");
+    assert!(!text.contains("data.n/0>0"), "{text}");
     for part in ["export 'default': 2 events; the latest at event 2", "`aqueduct filter ls in`"] {
         assert!(text.contains(part), "{text}");
     }

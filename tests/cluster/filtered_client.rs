@@ -53,7 +53,7 @@ async fn consumers_continue_after_a_filter_change_and_a_failover() {
     publish(&client, &[-1, 1]).await;
     assert_eq!((receive(&mut durable, 1).await, receive(&mut plain, 1).await), (vec![2], vec![2]));
 
-    cluster.lines(&["filter", "set", "default", "data.n < 0", "--proxy", "w"]).await;
+    cluster.lines(&["filter", "set", "default", "data.n < 0", "--proxy", "w", "--yes"]).await;
     cluster.replace_leader().await;
     publish(&client, &[1, -1, 1]).await;
     assert_eq!(receive(&mut durable, 1).await, [4]);

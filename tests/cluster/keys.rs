@@ -159,7 +159,7 @@ async fn a_repeat_is_no_conflict_and_a_conflict_publishes_nothing() {
     assert_eq!(listed(&cluster, "other").await, [0; 0]);
     transact([item("other", 0), item("k", 1)]).await.json(200);
     assert_eq!(listed(&cluster, "k").await, [1, 3]);
-    run(&cluster, "qos set default retention=forever history_events=0").await;
+    run(&cluster, "qos set default retention=forever history_events=0 --yes").await;
     fails(&cluster, "pub default x --key k --expect 0", 0, "unset history_events").await;
     fails(&cluster, "pub default x --expect 0", 64, "--key").await;
 }

@@ -3,6 +3,8 @@
 use std::fs;
 use std::process::Stdio;
 
+use aqueduct::client::{AdminClient, AdminError, AdminOptions};
+use aqueduct::types::{Cause, Name, Start};
 use serde_json::{Value, json};
 
 use crate::http::client::Http;
@@ -42,7 +44,7 @@ async fn dry_runs_say_what_would_be_lost_and_change_nothing() {
         "channel create c --qos history_events=50",
         "pub c x --count 30",
         "proxy create c p --qos max_events_per_consumer=0",
-        "pub c x --count 20",
+        "pub c x --count 20 --field n=0",
         "qos set c max_events_per_consumer=5",
         "channel create fast --qos event_reliability=best_effort",
         "proxy create fast p",
@@ -81,10 +83,62 @@ async fn dry_runs_say_what_would_be_lost_and_change_nothing() {
 
     let created = both(&cluster.run(&["proxy", "create", "c", "late", "--from", "all"]).await);
     assert!(created.contains("max_events_per_consumer discards 45"), "{created}");
-    let lowered = both(&cluster.run(&["qos", "set", "c", "history_events=40"]).await);
+    let lowered = both(&cluster.run(&["qos", "set", "c", "history_events=40", "--yes"]).await);
     assert!(lowered.contains("warning: this deletes 10 of the 50 events"), "{lowered}");
     let read = both(&cluster.run(&["sub", "c", "--from", "2", "--max", "1"]).await);
     assert!(read.contains("no longer retains event 2"), "{read}");
+}
+
+#[tokio::test]
+async fn a_change_that_loses_events_needs_consent_on_every_way_in() {
+    let cluster = secured_cluster(3, "").await;
+    for line in ["channel create c", "proxy create c p", "pub c x --count 9 --field n=0"] {
+        run(&cluster, line, 0).await;
+    }
+    for line in [
+        "qos set c --proxy p max_events_per_consumer=5",
+        "qos set c history_events=1",
+        "filter set c n=1 --proxy p",
+        "proxy subscribe c p other",
+        "proxy seek c p --from new",
+        "quota set q --channels c --max-bytes 1",
+    ] {
+        let refused = run(&cluster, line, 3).await;
+        assert!(
+            refused.contains("needs consent") && refused.contains("--yes"),
+            "{line}: {refused}"
+        );
+    }
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr).token(CLIENT_TOKEN);
+    for (method, path, body) in [
+        ("PATCH", "channels/c/proxies/p/qos?accept_losses=false", json!({"timeout": "1ms"})),
+        ("PUT", "channels/c/proxies/p/filter", json!({"filter": "n = 1"})),
+        ("PATCH", "channels/c/proxies/p/types", json!({"add": ["other"]})),
+        ("POST", "channels/c/proxies/p/seek", json!({"from": "new"})),
+        ("PUT", "quotas/q", json!({"channels": ["c"], "max_bytes": 1})),
+    ] {
+        let refused = http.json(method, &format!("/v1/{path}"), body).await.json(409);
+        assert_eq!(refused["error"]["cause"]["kind"], "needs_consent", "{path}");
+    }
+    let (channel, proxy) = (Name::new("c").unwrap(), Name::new("p").unwrap());
+    // The leader decides, also for a request that a follower forwards.
+    let admins = cluster.local.servers().into_iter().map(|server| {
+        AdminClient::new(AdminOptions { token: CLIENT_TOKEN.into(), ..AdminOptions::new([server]) })
+    });
+    let admins = Vec::from_iter(admins);
+    for admin in &admins {
+        let Err(AdminError::Refused(why)) = admin.seek(&channel, &proxy, Start::New).await else {
+            panic!("the seek was not refused");
+        };
+        assert_eq!(why.cause(), Some(&Cause::NeedsConsent));
+    }
+    assert_eq!(pending(&cluster, "c").await, json!([9]));
+
+    run(&cluster, "proxy seek c p --from 2 --yes", 0).await;
+    let seek = "/v1/channels/c/proxies/p/seek?accept_losses=true";
+    http.json("POST", seek, json!({"from": 3})).await.json(200);
+    admins[0].accepting_losses().seek(&channel, &proxy, Start::Seq(4)).await.unwrap();
+    assert!(run(&cluster, "proxy purge c p", 0).await.contains("drops 6 events"));
 }
 
 #[tokio::test]
@@ -170,9 +224,11 @@ async fn a_monitor_checks_a_file_and_sees_no_secret_url() {
 #[tokio::test]
 async fn loss_protection_refuses_every_way_to_lose_events() {
     let cluster = secured_cluster(1, "").await;
-    for line in
-        ["channel create c --qos loss_protection=true", "proxy create c p", "pub c x --count 9"]
-    {
+    for line in [
+        "channel create c --qos loss_protection=true",
+        "proxy create c p",
+        "pub c x --count 9 --field n=0",
+    ] {
         run(&cluster, line, 0).await;
     }
     // Nobody knows how many events wait for an import.

@@ -208,10 +208,10 @@ async fn limits_of_delivery_and_history_change_while_they_are_used() {
     // A lower history is trimmed at once; one that ages, where nobody publishes, by the leader.
     let status = cluster.until("all are acked", |s| pending(s) == Some(0)).await;
     assert_eq!(retained(&status), Some(10));
-    cluster.one(&["qos", "set", "jobs", "history_events=4"]).await;
+    cluster.one(&["qos", "set", "jobs", "history_events=4", "--yes"]).await;
     let status = cluster.status().await.expect("a status");
     assert_eq!(retained(&status), Some(4));
-    cluster.one(&["qos", "set", "jobs", "history_age=1000ms"]).await;
+    cluster.one(&["qos", "set", "jobs", "history_age=1000ms", "--yes"]).await;
     cluster.until("the history is too old", |s| retained(s) == Some(0)).await;
     cluster.audit().await;
 }

@@ -28,7 +28,7 @@ async fn with_backlog() -> Cluster {
         "proxy create c member --admin group",
         &format!("bridge add b --to {} --export c --export default", cluster.servers()),
         "bridge pause b",
-        "pub c x --count 7",
+        "pub c x --count 7 --field n=0",
     ] {
         must(&cluster, line).await;
     }
@@ -79,6 +79,7 @@ async fn a_terminal_is_asked_before_pending_events_are_dropped() {
     for (line, answer) in [
         ("proxy rm c empty", "n"),
         ("qos set c max_queue_length=2 max_events_per_consumer=7", "n"),
+        ("qos set c --proxy sqs max_events_per_consumer=6", "y"),
         ("proxy rm c sqs --yes", "n"),
         ("admin rm c group", "y"),
         ("bridge rm b", "y"),
@@ -145,7 +146,7 @@ async fn a_dead_letter_that_arrives_during_the_question_is_not_dropped() {
 async fn every_question_names_its_object_and_its_consequence() {
     let Some(_) = tools::script() else { return };
     let cluster = cluster(1, &[]).await;
-    for line in ["channel create c", "proxy create c sqs", "pub c x --count 7"] {
+    for line in ["channel create c", "proxy create c sqs", "pub c x --count 7 --field n=0"] {
         must(&cluster, line).await;
     }
     for (line, consequence) in [
@@ -195,7 +196,7 @@ async fn deletion_protection_holds_for_the_command_line_http_and_sqs() {
     assert_eq!(backlogs(&cluster).await, [7, 7, 7]);
     must(&cluster, "qos set c deletion_protection=false").await;
     for line in removals {
-        must(&cluster, line).await;
+        must(&cluster, &format!("{line} --yes")).await;
     }
 }
 

@@ -351,7 +351,7 @@ async fn a_missing_page_file_fails_readers_and_backups_until_it_is_given_up() {
 #[tokio::test]
 async fn a_backup_right_after_a_purge_lacks_the_sealed_bodies() {
     let mut cluster = secured_cluster(1, "event_records_max = 1000\n").await;
-    run(&cluster, "qos set default history_events=0").await;
+    run(&cluster, "qos set default history_events=0 --yes").await;
     run(&cluster, "proxy create default jobs").await;
     fill(&mut cluster).await;
     run(&cluster, "jobs cancel default jobs 500 1500").await;
@@ -362,7 +362,7 @@ async fn a_backup_right_after_a_purge_lacks_the_sealed_bodies() {
 #[tokio::test]
 async fn a_backup_says_if_a_short_disk_has_left_removed_bodies_in_it() {
     let mut cluster = secured_cluster(1, "event_records_max = 1000\n").await;
-    run(&cluster, "qos set default history_events=0").await;
+    run(&cluster, "qos set default history_events=0 --yes").await;
     run(&cluster, "proxy create default jobs").await;
     fill(&mut cluster).await;
     let backup = format!("backup {}", cluster.local.dir.display());

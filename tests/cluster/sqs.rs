@@ -127,7 +127,16 @@ async fn a_quota_limits_queues_and_throttles_sends_until_a_message_is_deleted() 
     ok(&http, "SendMessage", message.clone()).await;
     for (rate, bytes) in [("0", "none"), ("none", "1")] {
         cluster
-            .lines(&["quota", "set", "q", "--max-events-per-s", rate, "--max-bytes", bytes])
+            .lines(&[
+                "quota",
+                "set",
+                "q",
+                "--max-events-per-s",
+                rate,
+                "--max-bytes",
+                bytes,
+                "--yes",
+            ])
             .await;
         let answer = call(&http, "SendMessage", message.clone()).await.json(403).to_string();
         assert!(answer.contains("RequestThrottled") && answer.contains("quota 'q'"), "{answer}");

@@ -173,7 +173,9 @@ async fn its_events_are_filtered_and_posted_and_the_oldest_go_when_it_is_full() 
     told(&node, "definition", "changed @system, changed orders, changed orders, changed orders")
         .await;
 
-    cluster.lines(&["qos", "set", "@system", "max_queue_length=5", "history_events=5"]).await;
+    cluster
+        .lines(&["qos", "set", "@system", "max_queue_length=5", "history_events=5", "--yes"])
+        .await;
     // This record waits for its count of dropped events, so later ones could come first.
     let is_limit = |event: &Value| event["data"]["new"]["qos.max_queue_length"] == "5";
     until(&node, "@system", |events| events.iter().any(is_limit)).await;
@@ -254,7 +256,7 @@ async fn a_change_is_recorded_with_its_user_its_values_and_the_events_that_it_dr
     let mut seen = 0;
     for (words, wanted) in [
         (
-            "qos set orders --proxy billing max_events_per_consumer=7",
+            "qos set orders --proxy billing max_events_per_consumer=7 --yes",
             json!({"old": {limit: null}, "new": {limit: "7"}, "dropped": 43}),
         ),
         (
@@ -264,11 +266,14 @@ async fn a_change_is_recorded_with_its_user_its_values_and_the_events_that_it_dr
         ("jobs give-up orders billing 44 45", json!({"change": "given_up", "dropped": 2})),
         ("dead replay orders 1", json!({"change": "replayed", "events": 1, "dropped": 0})),
         ("dead drop orders 2", json!({"object": "dead_letters", "dropped": 1})),
-        ("proxy seek orders billing --from 48", json!({"old": {"position": 46}, "dropped": 2})),
+        (
+            "proxy seek orders billing --from 48 --yes",
+            json!({"old": {"position": 46}, "dropped": 2}),
+        ),
         ("proxy purge orders billing", json!({"change": "purged", "dropped": 4})),
         ("sub orders --name late --from 42 --max 1", json!({"change": "created", "old": null})),
         ("proxy rm orders late", json!({"change": "removed", "new": null, "dropped": 9})),
-        ("qos set orders history_events=10", json!({"object": "channel", "dropped": 41})),
+        ("qos set orders history_events=10 --yes", json!({"object": "channel", "dropped": 41})),
     ] {
         let output = cluster.run_as(&ann, &words.split(' ').collect::<Vec<_>>()).await;
         assert!(output.status.success(), "{words}: {}", both(&output));

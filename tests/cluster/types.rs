@@ -111,7 +111,7 @@ async fn subscriptions_are_shown_changed_and_refused() {
     assert_eq!(cluster.lines(&words).await[0]["types"], json!([]));
     let shown = cluster.proxy_of("default", "p").await;
     assert_eq!((&shown["types"], &shown["admin_types"]), (&json!([]), &json!([])));
-    let admin = ["admin", "subscribe", "default", "default", "alarm"];
+    let admin = ["admin", "subscribe", "default", "default", "alarm", "--yes"];
     assert_eq!(cluster.lines(&admin).await[0]["types"], json!(["*::alarm"]));
     assert_eq!(cluster.proxy_of("default", "p").await["admin_types"], json!(["*::alarm"]));
 

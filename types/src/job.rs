@@ -138,7 +138,8 @@ pub enum ProxyCondition {
     /// has reported no progress in the last 30 minutes.
     Stuck,
     /// A job has failed three times, all due jobs have failed, or nothing has succeeded since a
-    /// failure in the last minute whose job is still pending or a dead letter.
+    /// failure in the last minute whose job is still pending or a dead letter. Or the proxy's filter
+    /// needs a name that no event has had.
     Failing,
     /// Events have waited for a minute, in which no worker has asked for them.
     Abandoned,
@@ -184,4 +185,7 @@ pub struct ProxyActivity {
     pub oldest_due_ms: u64,
     /// Milliseconds for which the longest running job has run; 0 if none runs.
     pub longest_running_ms: u64,
+    /// Whether its filter needs a name that none of the many events that it has judged has had.
+    #[serde(default)]
+    pub filter_lacks_name: bool,
 }

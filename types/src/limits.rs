@@ -91,6 +91,10 @@ pub const CREDIT_BYTES_MAX: u64 = 64 << 20;
 pub const PATTERNS_MAX: usize = 256;
 /// The length of a filter expression, in bytes. A longer one is refused.
 pub const FILTER_BYTES_MAX: usize = 8192;
+/// The newest events in which the names of a proxy's new filter are looked for. It is refused if none has one of them.
+pub const FILTER_NAME_EVENTS_MAX: u64 = 10_000;
+/// A proxy is `failing` once its filter has judged this many events, and none had a name that it needs.
+pub const FILTER_NAME_EVENTS_MIN: u64 = 100;
 /// How far in the future a new consumer's start time may be. The consumer waits for a nearer time;
 /// a later one is refused.
 pub const START_AHEAD_MS_MAX: u64 = 5_000;

@@ -96,7 +96,7 @@ impl World {
             &["--filter", "EXISTS ballast OR TRUE"],
             &["--remove-export", "default", "--remove-import", "default", "--filter", ""],
         ] {
-            self.testbeds[1].command(&[&["bridge", "set", "up"], flags].concat()).await?;
+            self.testbeds[1].command(&[&["bridge", "set", "up", "--yes"], flags].concat()).await?;
         }
         Ok(())
     }

@@ -39,8 +39,7 @@ pub enum Number {
 }
 
 impl Predicate {
-    /// Whether the content passes. `None` is an error: a missing value was read. Operands are
-    /// evaluated from the left, until the result is known or one of them fails.
+    /// Whether the content passes. `None` is unknown, as in SQL: a missing value decides the result.
     pub fn evaluate(&self, content: &Content) -> Option<bool> {
         Some(match self {
             Predicate::Equals(text, value) => text.read(content)? == value,
@@ -49,10 +48,19 @@ impl Predicate {
             Predicate::Exists(text) => text.read(content).is_some(),
             Predicate::Above(number, limit) => number.read(content)? > *limit as f64,
             Predicate::Not(inner) => !inner.evaluate(content)?,
-            Predicate::And(left, right) => left.evaluate(content)? && right.evaluate(content)?,
-            Predicate::Or(left, right) => left.evaluate(content)? || right.evaluate(content)?,
+            Predicate::And(left, right) => !any([left, right].map(|it| it.fails(content)))?,
+            Predicate::Or(left, right) => any([left, right].map(|it| it.evaluate(content)))?,
         })
     }
+
+    fn fails(&self, content: &Content) -> Option<bool> {
+        self.evaluate(content).map(|passes| !passes)
+    }
+}
+
+/// Whether one of the two is true.
+fn any(truths: [Option<bool>; 2]) -> Option<bool> {
+    if truths.contains(&Some(true)) { Some(true) } else { truths[0].and(truths[1]) }
 }
 
 /// Prints the expression. Texts are not escaped, so they must not contain `'`, `\`, `%` or `_`.
@@ -119,7 +127,7 @@ mod tests {
         let content = Content { region: Some("eu-north"), weight: None, data };
         let yes = || Box::new(StartsWith(Text::Region, "eu".into()));
         let no = || Box::new(Equals(Text::Region, "eu".into()));
-        let error = || Box::new(Above(Number::Weight, 1));
+        let unknown = || Box::new(Above(Number::Weight, 1));
         let regions = vec!["uk".into(), "eu-north".into()];
         for (predicate, text, result) in [
             (OneOf(Text::Region, regions), "region IN ('uk', 'eu-north')", Some(true)),
@@ -127,11 +135,13 @@ mod tests {
             (Above(Number::Total, 7), "data.total > 7", Some(true)),
             (Above(Number::Count, 7), "data.items[1].count > 7", Some(false)),
             (Not(no()), "NOT (region = 'eu')", Some(true)),
-            (Not(error()), "NOT (weight > 1)", None),
-            (And(no(), error()), "(region = 'eu') AND (weight > 1)", Some(false)),
-            (And(error(), no()), "(weight > 1) AND (region = 'eu')", None),
-            (Or(yes(), error()), "(region LIKE 'eu%') OR (weight > 1)", Some(true)),
-            (Or(error(), yes()), "(weight > 1) OR (region LIKE 'eu%')", None),
+            (Not(unknown()), "NOT (weight > 1)", None),
+            (And(no(), unknown()), "(region = 'eu') AND (weight > 1)", Some(false)),
+            (And(unknown(), no()), "(weight > 1) AND (region = 'eu')", Some(false)),
+            (And(unknown(), yes()), "(weight > 1) AND (region LIKE 'eu%')", None),
+            (Or(unknown(), no()), "(weight > 1) OR (region = 'eu')", None),
+            (Or(yes(), unknown()), "(region LIKE 'eu%') OR (weight > 1)", Some(true)),
+            (Or(unknown(), yes()), "(weight > 1) OR (region LIKE 'eu%')", Some(true)),
         ] {
             assert_eq!(
                 (predicate.to_string(), predicate.evaluate(&content)),

@@ -106,13 +106,14 @@ impl<'a> Selections<'a> {
     }
 }
 
-/// The result of the first filter that the content does not pass; `None` is an error.
+/// The result of the first filter that the content does not pass; `None` is unknown.
 fn evaluate(filters: [Option<&Predicate>; 2], content: &Content) -> Option<bool> {
     let mut results = filters.into_iter().flatten().map(|filter| filter.evaluate(content));
     results.find(|result| *result != Some(true)).unwrap_or(Some(true))
 }
 
-/// Runs set `on_filter_error` only on proxies, so an inherited value is the default.
+/// What becomes of an event whose result is unknown. Runs set `on_filter_error` only on proxies, and where
+/// nobody has set it, such an event is filtered.
 fn after_error(on_error: &str) -> Option<Ending> {
     match on_error {
         "deliver" => None,

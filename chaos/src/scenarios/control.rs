@@ -40,6 +40,7 @@ async fn change(
     consumer: &str,
     to: &Definition,
 ) -> Result<Cut, AdminError> {
+    let client = client.accepting_losses();
     let target = target(channel, consumer, to).map_err(AdminError::Refused)?;
     let (tenure, admin::Cut { index, .. }) = match to {
         Definition::Qos(wish) => {

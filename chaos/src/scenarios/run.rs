@@ -362,7 +362,7 @@ impl Run<'_> {
             testbed.command(&["channel", "create", channel]).await?;
         }
         if load.replay {
-            testbed.command(&["qos", "set", replay::CHANNEL, "retention=7d"]).await?;
+            testbed.command(&["qos", "set", replay::CHANNEL, "retention=7d", "--yes"]).await?;
         }
         let network = testbed.registry().dialer();
         let world = World {

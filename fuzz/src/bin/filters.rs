@@ -12,7 +12,7 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let (text, rest) = aqueduct_fuzz::split(input, 0);
     let Ok(text) = str::from_utf8(text) else { return };
     let parsed = Filter::parse_unchecked(text);
-    for error in parsed.as_ref().map_or_else(std::slice::from_ref, Filter::warnings) {
+    if let Err(error) = text.parse::<Filter>() {
         assert!(!error.to_string().is_empty() && !error.hint().is_empty());
         error.pointer();
     }

@@ -193,7 +193,7 @@ pub struct BridgeSet {
     /// repeatable.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosEntry>,
-    /// Do not ask for confirmation if something would be lost.
+    /// Go on even if events would be lost. Without a terminal, such a change needs it.
     #[arg(long, short)]
     pub yes: bool,
     /// Show what would be lost, and change nothing.

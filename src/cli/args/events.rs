@@ -51,6 +51,9 @@ pub struct EventsErase {
     /// Erase the events that pass this filter. It reads all events of the channel.
     #[arg(long, group = "selection", value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<String>,
+    /// Succeed even if the filter reads a name that no event has.
+    #[arg(long, conflicts_with = "key")]
+    pub if_any: bool,
     /// Count the events, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
@@ -168,7 +171,7 @@ pub struct ProxySeek {
     /// retained event) or new (after the last event); also seq:N and time:T.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
     pub from: Start,
-    /// Do not ask for confirmation.
+    /// Do not ask for confirmation. Without a terminal, a move that skips pending events needs it.
     #[arg(long, short)]
     pub yes: bool,
     /// Show what would be lost, and change nothing.

@@ -23,7 +23,7 @@ as filtered. A supplier admin refuses the events that do not pass.")]
         /// The expression, in quotes.
         #[arg(value_name = "EXPR", allow_hyphen_values = true)]
         expression: String,
-        /// Do not ask for confirmation if something would be lost.
+        /// Go on even if events would be lost. Without a terminal, such a change needs it.
         #[arg(long, short)]
         yes: bool,
         /// Show what would be lost, and change nothing.

@@ -37,7 +37,7 @@ pub enum Qos {
         /// Property and its value; the value `inherit` unsets the property at this level.
         #[arg(required = true, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_change)]
         changes: Vec<QosEntry>,
-        /// Do not ask for confirmation if something would be lost.
+        /// Go on even if events would be lost. Without a terminal, such a change needs it.
         #[arg(long, short)]
         yes: bool,
         /// Show what would be lost, and change nothing.
@@ -53,7 +53,7 @@ pub enum Qos {
         /// Name of a property.
         #[arg(required = true, value_name = "PROPERTY", value_delimiter = ',', value_parser = inherited)]
         changes: Vec<QosEntry>,
-        /// Do not ask for confirmation if something would be lost.
+        /// Go on even if events would be lost. Without a terminal, such a change needs it.
         #[arg(long, short)]
         yes: bool,
         /// Show what would be lost, and change nothing.
@@ -180,7 +180,7 @@ pub struct AdminTypes {
     /// Event type patterns: 'domain::type', or 'type' in any domain; `*` matches any text.
     #[arg(required = true, value_name = "PATTERN")]
     pub patterns: Vec<TypePattern>,
-    /// Do not ask for confirmation if something would be lost.
+    /// Go on even if events would be lost. Without a terminal, such a change needs it.
     #[arg(long, short)]
     pub yes: bool,
     /// Show what would be lost, and change nothing.
@@ -311,7 +311,7 @@ pub struct ProxyTypes {
     /// Event type patterns: 'domain::type', or 'type' in any domain; `*` matches any text.
     #[arg(required = true, value_name = "PATTERN")]
     pub patterns: Vec<TypePattern>,
-    /// Do not ask for confirmation if something would be lost.
+    /// Go on even if events would be lost. Without a terminal, such a change needs it.
     #[arg(long, short)]
     pub yes: bool,
     /// Show what would be lost, and change nothing.

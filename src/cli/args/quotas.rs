@@ -56,7 +56,7 @@ pub struct QuotaSet {
     /// Published events a second.
     #[arg(long, value_name = "N", value_parser = count_limit)]
     pub max_events_per_s: Option<QuotaLimit>,
-    /// Do not ask for confirmation if something would be lost.
+    /// Go on even if events would be lost. Without a terminal, such a change needs it.
     #[arg(long, short)]
     pub yes: bool,
     /// Show what would be lost, and change nothing.

@@ -176,7 +176,10 @@ impl Site {
     async fn keep_history(&self) -> Result<(), Failure> {
         let channel = Target::Channel { channel: Name::default_channel() };
         let admin = connect::admin(&self.bench.common)?;
-        admin.change_qos(&channel, &[(QosKey::RETENTION, Some(WEEK_MS))]).await?;
+        admin
+            .accepting_losses()
+            .change_qos(&channel, &[(QosKey::RETENTION, Some(WEEK_MS))])
+            .await?;
         Ok(())
     }
 

@@ -183,7 +183,10 @@ async fn start(plan: &Plan<'_>, has_index: bool) -> Result<BenchCluster, Failure
 
 async fn set(bench: &BenchCluster, key: QosKey, value: i64) -> Result<(), Failure> {
     let channel = Target::Channel { channel: Name::default_channel() };
-    connect::admin(&bench.common)?.change_qos(&channel, &[(key, Some(value))]).await?;
+    connect::admin(&bench.common)?
+        .accepting_losses()
+        .change_qos(&channel, &[(key, Some(value))])
+        .await?;
     Ok(())
 }
 

@@ -37,7 +37,7 @@ async fn change(
     of: &FilterTarget,
     filter: Option<&str>,
 ) -> Result<(), Failure> {
-    expression::check(filter)?;
+    expression::check_definition(filter)?;
     let target = of.target().ok_or_else(|| {
         Failure::usage("a filter belongs to a proxy or an admin, and none is named")
             .hint("add --proxy NAME, --admin NAME or --supplier-admin NAME")

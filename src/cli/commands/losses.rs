@@ -1,4 +1,5 @@
-//! Shows the leader's forecast before a change: a terminal is asked, a script is warned, and a dry run ends.
+//! Shows the leader's forecast before a change: a terminal is asked, and a dry run ends. A script is warned,
+//! and needs `--yes` if events are lost as a side effect.
 
 use serde_json::json;
 
@@ -18,15 +19,22 @@ pub struct Review<'a> {
 
 impl Review<'_> {
     /// Carries an action out, unless this is a dry run.
-    pub async fn run<T>(self, action: Action<'_, T>) -> Result<Option<T>, Failure> {
-        Ok(if self.allows(action.preview).await? { Some(action.result.await?) } else { None })
+    pub async fn run<T: Send>(self, mut action: Action<'_, T>) -> Result<Option<T>, Failure> {
+        if !self.allows(&action.preview).await? {
+            return Ok(None);
+        }
+        if confirm::is_wanted(self.yes) {
+            action.accept_forecast();
+        }
+        let (_, result) = action.accepting_losses(self.yes).start();
+        Ok(Some(result.await?))
     }
 
     /// Returns whether the command is to go on. A request that will be refused does, to report that itself.
-    async fn allows(self, preview: Preview) -> Result<bool, Failure> {
+    async fn allows(self, preview: &Preview) -> Result<bool, Failure> {
         let Preview { forecast, question, is_always_asked } = preview;
-        match forecast.refusal {
-            Some((_, refusal)) if self.dry_run => return Err(refusal.into()),
+        match &forecast.refusal {
+            Some((_, refusal)) if self.dry_run => return Err(refusal.clone().into()),
             Some(_) => return Ok(true),
             None => warn(&forecast.warnings),
         }
@@ -39,12 +47,12 @@ impl Review<'_> {
             );
             let document =
                 json!({"dry_run": true, "losses": forecast.losses, "warnings": warnings});
-            output::result(self.common.output, &document, |_| dry_run_text(&forecast));
+            output::result(self.common.output, &document, |_| dry_run_text(forecast));
             return Ok(false);
         }
         forecast.losses.iter().for_each(|loss| output::warn(&loss.message, ""));
-        if (is_always_asked || !forecast.losses.is_empty()) && confirm::is_wanted(self.yes) {
-            confirm::ask(&question, "nothing was changed").await?;
+        if (*is_always_asked || !forecast.losses.is_empty()) && confirm::is_wanted(self.yes) {
+            confirm::ask(question, "nothing was changed").await?;
         }
         Ok(true)
     }

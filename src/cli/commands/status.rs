@@ -140,8 +140,11 @@ fn archives(archives: &[ArchiveReport]) -> String {
 fn troubled_proxies(report: &StatusReport) -> String {
     let mut text = String::new();
     for TroubledProxy { channel, proxy, activity, .. } in &report.troubled_proxies {
-        let message =
+        let mut message =
             format!("proxy '{proxy}' of channel '{channel}' is {}", activity.condition.as_str());
+        if activity.filter_lacks_name {
+            message.push_str(": its filter reads a name that no event has had");
+        }
         let hint = format!("{} says why", advice!(explain_proxy, channel, proxy));
         text += &warning(&message, &hint);
     }

@@ -1,6 +1,6 @@
 //! Parses the filter expressions of a command line, before any cluster is asked.
 
-use aqueduct_pure::filter::{Filter, ParseError};
+use aqueduct_pure::filter::{Filter, ParseError, check_storable};
 
 use super::exit::Failure;
 use super::output::escape;
@@ -17,8 +17,15 @@ impl From<ParseError> for Failure {
     }
 }
 
-/// Checks an expression as the cluster would, and prints its warnings.
+/// Checks an expression as the cluster would.
 pub fn check(expression: Option<&str>) -> Result<(), Failure> {
+    check_definition(expression)?;
+    expression.map(str::parse::<Filter>).transpose()?;
+    Ok(())
+}
+
+/// Checks an expression that may repeat a stored one. What only a new filter must not have is left to the cluster.
+pub fn check_definition(expression: Option<&str>) -> Result<(), Failure> {
     let Some(text) = expression else { return Ok(()) };
     // `--filter --raw` has lost its value, and would parse as a double negation.
     let name = text.strip_prefix("--").unwrap_or_default();
@@ -26,8 +33,7 @@ pub fn check(expression: Option<&str>) -> Result<(), Failure> {
         let message = format!("expected a filter expression, but found the option '{text}'");
         return Err(Failure::usage(message).hint("write one, as in \"region = 'eu'\""));
     }
-    text.parse::<Filter>()?.warnings().iter().for_each(|warning| warn("", warning));
-    Ok(())
+    Ok(check_storable(text)?)
 }
 
 /// Prints a problem of an expression as a warning on stderr, after `prefix`.
@@ -39,6 +45,6 @@ pub fn warn(prefix: &str, problem: &ParseError) {
 
 /// The checked subscription that `--type` and `--filter` describe.
 pub fn subscription(types: &[TypePattern], filter: Option<&str>) -> Result<Subscription, Failure> {
-    check(filter)?;
+    check_definition(filter)?;
     Ok(Subscription::from_iter(types.iter().cloned()).with_filter(filter))
 }

@@ -86,6 +86,8 @@ pub struct Explanation<C = String> {
     /// The time of the proxy's latest failure, and its reason.
     pub failed_at: Option<Timestamp>,
     pub last_error: Option<String>,
+    /// A name that its filter needs, and that no event has had.
+    pub lacking_name: Option<String>,
 }
 
 impl<C> Explanation<C> {
@@ -126,6 +128,7 @@ impl<C> Explanation<C> {
             job: self.job,
             failed_at: self.failed_at,
             last_error: self.last_error,
+            lacking_name: self.lacking_name,
         }
     }
 }
@@ -173,6 +176,7 @@ impl Dispatcher {
             job: seq.and_then(|seq| self.job(view, proxy, seq, now)),
             failed_at: failures.map(|failures| failures.latest_at),
             last_error: failures.map(|failures| failures.latest.to_string()),
+            lacking_name: self.lacking_name(view, proxy).map(String::from),
             event,
             blocked,
             consumers: queue.attached().collect(),

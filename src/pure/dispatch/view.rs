@@ -110,6 +110,11 @@ pub trait StateView {
     /// The `on_filter_error` of the channel itself, which applies to plain subscribers.
     fn on_filter_error(&self, channel: ChannelId) -> OnFilterError;
 
+    /// Whether somebody has set `on_filter_error` for this proxy, at any level.
+    fn chooses_on_filter_error(&self, _proxy: ProxyId) -> bool {
+        false
+    }
+
     /// Whether the channel's limits or unique subjects require `filtered` settlements to be proposed at once.
     fn is_scarce(&self, channel: ChannelId) -> bool;
 
@@ -262,6 +267,8 @@ pub struct FilterView {
     /// Every unsettled event before this sequence has passed.
     pub watermark: Seq,
     pub on_error: OnFilterError,
+    /// Whether `on_error` also applies to an unknown result.
+    pub keeps_unknown: bool,
 }
 
 /// A durable proxy's definition.

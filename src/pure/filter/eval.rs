@@ -42,6 +42,13 @@ pub(super) enum Problem {
     TooCostly,
 }
 
+impl Fault<'_> {
+    /// Whether a value is missing, which makes the result unknown.
+    pub fn is_unknown(self) -> bool {
+        self.problem == Problem::Missing
+    }
+}
+
 impl Problem {
     pub fn at(self, at: &Expr) -> Fault<'_> {
         Fault { at, problem: self }
@@ -64,6 +71,26 @@ impl<'s, 'e> Evaluator<'s, 'e> {
     pub fn charge<'f>(&mut self, steps: usize, at: &'f Expr) -> Result<(), Fault<'f>> {
         self.steps += steps;
         if self.steps > EVALUATION_STEPS_MAX { Err(Problem::TooCostly.at(at)) } else { Ok(()) }
+    }
+
+    /// The value of a whole filter. No event passes once a condition that `AND` joins is unknown, so an
+    /// error in a later one does not count.
+    #[inline]
+    pub fn result<'f: 's>(&mut self, root: &'f Expr) -> Result<Scalar<'s>, Fault<'f>> {
+        self.value(root).map_err(|fault| match root.kind {
+            Kind::Logic(..) if !fault.is_unknown() => self.unknown_condition(root).unwrap_or(fault),
+            _ => fault,
+        })
+    }
+
+    /// The first condition of `root` that is not true, if that is unknown.
+    #[cold]
+    fn unknown_condition<'f: 's>(&mut self, root: &'f Expr) -> Option<Fault<'f>> {
+        let mut again = Evaluator::new(self.subject);
+        let mut truths = root.conjuncts().into_iter().map(|condition| again.truth(condition));
+        let first = truths.find(|truth| !matches!(truth, Ok(true)));
+        self.steps += again.steps;
+        first?.err().filter(|fault| fault.is_unknown())
     }
 
     /// Inlined, so that the usual operands, a name and a literal, need no call.
@@ -158,21 +185,27 @@ impl<'s, 'e> Evaluator<'s, 'e> {
         Ok(!truth.ok_or(Problem::NotBoolean.at(operand))?)
     }
 
+    /// Follows SQL: an unknown operand gives an unknown result, unless the other one decides.
     fn logic<'f: 's>(
         &mut self,
         first: &'f Expr,
         rest: &'f [(Logic, Expr)],
     ) -> Result<bool, Fault<'f>> {
-        let mut truth = self.truth(first)?;
+        let mut left = known(self.truth(first))?;
         for (logic, operand) in rest {
             self.steps += 1;
-            truth = match logic {
-                Logic::And => truth && self.truth(operand)?,
-                Logic::Or => truth || self.truth(operand)?,
-                Logic::Xor => truth != self.truth(operand)?,
+            if matches!((logic, left), (Logic::And, Ok(false)) | (Logic::Or, Ok(true))) {
+                continue;
+            }
+            left = match (logic, left, known(self.truth(operand))?) {
+                (Logic::And, _, Ok(false)) => Ok(false),
+                (Logic::Or, _, Ok(true)) => Ok(true),
+                (_, Err(unknown), _) | (_, _, Err(unknown)) => Err(unknown),
+                (Logic::Xor, Ok(one), Ok(other)) => Ok(one != other),
+                (_, Ok(_), right) => right,
             };
         }
-        Ok(truth)
+        left
     }
 
     fn arithmetic<'f: 's>(
@@ -248,13 +281,15 @@ impl<'s, 'e> Evaluator<'s, 'e> {
             self.steps += 2 * NODE_STEPS * (list.sorted.len().ilog2() as usize + 1);
             return Ok(list.sorted.binary_search_by(|item| item.borrowed().cmp(&target)).is_ok());
         }
+        let mut otherwise = Ok(false);
         for item in &list.items {
-            let value = self.value(item)?;
-            if self.equals(value, item, &target)? {
-                return Ok(true);
+            let is_equal = self.value(item).and_then(|value| self.equals(value, item, &target));
+            match known(is_equal)? {
+                Ok(true) => return Ok(true),
+                other => otherwise = otherwise.and(other),
             }
         }
-        Ok(false)
+        otherwise
     }
 
     fn is_in_data<'f: 's>(&mut self, operand: &'f Expr, list: &'f Expr) -> Result<bool, Fault<'f>> {
@@ -268,6 +303,15 @@ impl<'s, 'e> Evaluator<'s, 'e> {
         let found = json.ok_or(Problem::Missing.at(list))?.contains(&wanted, &mut self.steps);
         self.charge(NODE_STEPS, list)?;
         found.ok_or(Problem::NotList.at(list))
+    }
+}
+
+/// Separates an error, which ends the evaluation, from an unknown result, which is the inner `Err`.
+#[inline]
+fn known(truth: Result<bool, Fault<'_>>) -> Result<Result<bool, Fault<'_>>, Fault<'_>> {
+    match truth {
+        Err(fault) if !fault.is_unknown() => Err(fault),
+        other => Ok(other),
     }
 }
 

@@ -16,7 +16,10 @@ const VALUES_MAX: usize = 8;
 /// The bytes of an expression that a [`Mismatch`] quotes.
 const PART_BYTES_MAX: usize = 240;
 /// The bytes of an expression that an [`EvalError`] quotes.
-const QUOTE_BYTES_MAX: usize = 100;
+pub(super) const QUOTE_BYTES_MAX: usize = 100;
+
+/// The kind of an unknown result.
+const MISSING: &str = "missingAttribute";
 
 /// The error that ended an evaluation. `Display` gives its cause.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +34,11 @@ impl EvalError {
     /// `functionEvaluation`, `missingFunction` or `generic`.
     pub fn kind(&self) -> &'static str {
         self.kind
+    }
+
+    /// Whether the result is unknown, because a value is missing. The test kit calls that an error.
+    pub fn is_unknown(&self) -> bool {
+        self.kind == MISSING
     }
 }
 
@@ -84,12 +92,17 @@ pub struct Mismatch {
     pub values: Vec<(String, Option<ShownValue>)>,
     /// The error, if that part failed.
     pub error: Option<EvalError>,
+    /// What is missing, if that part is unknown and this does not count as an error.
+    pub unknown: Option<EvalError>,
 }
 
 impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(error) = &self.error {
             return write!(f, "`{}` failed: {error}", self.part);
+        }
+        if let Some(missing) = &self.unknown {
+            return write!(f, "`{}` is unknown: {missing}", self.part);
         }
         write!(f, "`{}` is not true", self.part)?;
         for (at, (name, value)) in self.values.iter().enumerate() {
@@ -106,18 +119,19 @@ impl fmt::Display for Mismatch {
 impl Filter {
     /// Says why an event does not pass; `None` if it does.
     pub fn explain(&self, subject: &Subject) -> Option<Mismatch> {
-        let (part, error) = match Evaluator::new(subject).value(&self.root) {
+        let (part, error) = match Evaluator::new(subject).result(&self.root) {
             Ok(Scalar::Bool(true)) => return None,
             Ok(_) => {
                 let mut evaluator = Evaluator::new(subject);
                 let mut conjuncts = self.root.conjuncts().into_iter();
-                let part = conjuncts.find(|part| !matches!(evaluator.truth(part), Ok(true)));
+                let part = conjuncts.find(|part| matches!(evaluator.truth(part), Ok(false)));
                 (part.unwrap_or(&self.root), None)
             }
             Err(fault) => (condition(&self.root, fault.at), Some(self.describe(fault, subject))),
         };
         let values = self.values(part, subject);
-        Some(Mismatch { part: one_line(part.span.of(&self.text), PART_BYTES_MAX), values, error })
+        let part = one_line(part.span.of(&self.text), PART_BYTES_MAX);
+        Some(Mismatch { part, values, error, unknown: None })
     }
 
     fn values(&self, part: &Expr, subject: &Subject) -> Vec<(String, Option<ShownValue>)> {
@@ -148,9 +162,7 @@ impl Filter {
             _ => ("cast", format!("{quote} is not {what}")),
         };
         let (kind, message) = match fault.problem {
-            Problem::Missing => {
-                ("missingAttribute", missing(&quote, fault.at, &self.root, subject))
-            }
+            Problem::Missing => (MISSING, missing(&quote, fault.at, &self.root, subject)),
             Problem::NotBoolean => is_not("true or false"),
             Problem::NotNumber => is_not("a number"),
             Problem::NotInteger => is_not("an integer of 32 bits"),
@@ -240,7 +252,7 @@ fn stands_for_a_literal(expr: &Expr, read: &Expr) -> bool {
 }
 
 /// Joins the lines of a part of an expression, and cuts it to `max` bytes.
-fn one_line(text: &str, max: usize) -> String {
+pub(super) fn one_line(text: &str, max: usize) -> String {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     shorten(&lines.join(" "), max).into_owned()
 }

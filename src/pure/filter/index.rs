@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use super::eval::{Evaluator, Fault};
 use super::limits::EVALUATION_STEPS_MAX;
@@ -32,6 +33,8 @@ pub(super) struct Index {
 #[derive(Debug)]
 pub(super) struct Group {
     pub members: Vec<usize>,
+    /// The number of events for which some members were not evaluated.
+    pub skipped: AtomicU64,
     /// A member, if all have its type patterns.
     patterns_of: Option<Arc<Selector>>,
     guards: Vec<Expr>,
@@ -128,6 +131,7 @@ impl Group {
         };
         let mut group = Group {
             members: members.iter().map(|(member, _)| *member).collect(),
+            skipped: AtomicU64::new(0),
             patterns_of: members.iter().all(has_same_patterns).then(|| selectors[first].clone()),
             guards: guards.iter().copied().cloned().collect(),
             key: equality.key.clone(),

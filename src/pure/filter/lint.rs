@@ -1,7 +1,7 @@
 //! Finds valid expressions that do not mean what their author thinks.
 //!
-//! Such a filter would silently pass the wrong events, or none. Most findings are fatal for a
-//! definition; whoever does mean the expression can write it in another way.
+//! Such a filter would silently pass the wrong events, or none. So it is refused, and whoever
+//! does mean the expression can write it in another way.
 
 use super::hints::{self, brief};
 use super::lexer::is_word_char;
@@ -10,11 +10,9 @@ use super::parse_error::ParseError;
 use super::syntax::{Arithmetic, Comparison, Expr, Kind, Logic, Place, Reference, Span};
 use super::value::{Type, Value, shorten};
 
-/// The findings that are kept. Fatal ones come first.
-const WARNINGS_MAX: usize = 4;
-
-pub(super) fn warnings(text: &str, root: &Expr) -> Vec<ParseError> {
-    let mut lint = Lint { text, found: Vec::new() };
+/// The first mistake. One that no cluster can have stored comes before the others.
+pub(super) fn mistake(text: &str, root: &Expr) -> Option<ParseError> {
+    let mut lint = Lint { text, found: None };
     root.walk(&mut |expr| lint.check(expr));
     if let Some(result @ (Type::Number | Type::Text)) = root.result_type() {
         let (what, hint) = match (result, root.literal()) {
@@ -24,13 +22,12 @@ pub(super) fn warnings(text: &str, root: &Expr) -> Vec<ParseError> {
         };
         lint.refuse(root.span, &format!("the filter gives {what}, and is never true"), hint);
     }
-    lint.found.sort_by_key(|warning| !warning.is_fatal());
     lint.found
 }
 
 struct Lint<'a> {
     text: &'a str,
-    found: Vec<ParseError>,
+    found: Option<ParseError>,
 }
 
 impl Lint<'_> {
@@ -62,7 +59,11 @@ impl Lint<'_> {
             Kind::InData { operand, .. } => self.check_left_of_test(operand, expr),
             Kind::In { list, .. } if matches!(&list.items[..], [only] if reads_body(only)) => {
                 let cause = "in parentheses, a list of the body is one value: its JSON text";
-                self.warn(expr.span, cause, "to search a list, write 'vip' IN data.tags");
+                self.refuse_unless_stored(
+                    expr.span,
+                    cause,
+                    "compare one value with =; to search a list, write 'vip' IN data.tags",
+                );
             }
             Kind::In { list, .. } if list.items.iter().any(|item| item.literal().is_none()) => {}
             Kind::Like { operand, .. } | Kind::In { operand, .. } => {
@@ -81,7 +82,11 @@ impl Lint<'_> {
             self.refuse(read.span, "there is no NULL", hints::NULL);
         } else if name.eq_ignore_ascii_case("key") {
             let cause = "key names a field, and not the key that events are published with";
-            self.warn(read.span, cause, "write partitionkey, or fields['key'] for the field");
+            self.refuse_unless_stored(
+                read.span,
+                cause,
+                "write partitionkey, or fields['key'] for the field",
+            );
         } else if let Some((digits, exponent)) = name.split_once(['e', 'E'])
             && Number::parse(name).is_some()
         {
@@ -181,13 +186,12 @@ impl Lint<'_> {
         }
     }
 
-    /// SQL reads `a OR b AND c` as `a OR (b AND c)`. The expression is valid and can pass, so this
-    /// is only a warning.
+    /// SQL reads `a OR b AND c` as `a OR (b AND c)`.
     fn check_mixed_logic(&mut self, chain: &Expr, rest: &[(Logic, Expr)]) {
         let is_mixed = rest.windows(2).any(|w| w[0].0 != Logic::And && w[1].0 == Logic::And);
         if is_mixed {
             let cause = "AND, OR and XOR apply from left to right: a OR b AND c is (a OR b) AND c";
-            self.warn(chain.span, cause, "add parentheses to say which is meant");
+            self.refuse_unless_stored(chain.span, cause, "add parentheses to say which is meant");
         }
     }
 
@@ -223,20 +227,19 @@ impl Lint<'_> {
         let pattern = span.of(self.text);
         if pattern.contains('*') && !pattern.contains('%') {
             let hint = format!("write % for any text: {}", brief(&pattern.replace('*', "%")));
-            self.warn(span, "in a pattern of LIKE, * matches only itself", &hint);
+            self.refuse_unless_stored(span, "in a pattern of LIKE, * matches only itself", &hint);
         }
     }
 
-    /// Warnings leave room for fatal findings.
-    fn warn(&mut self, span: Span, cause: &str, hint: &str) {
-        if self.found.len() < WARNINGS_MAX / 2 {
-            self.found.push(ParseError::new(self.text, span, cause, hint).tolerated());
+    fn refuse_unless_stored(&mut self, span: Span, cause: &str, hint: &str) {
+        if self.found.is_none() {
+            self.found = Some(ParseError::new(self.text, span, cause, hint).once_accepted());
         }
     }
 
     fn refuse(&mut self, span: Span, cause: &str, hint: &str) {
-        if self.found.len() < WARNINGS_MAX {
-            self.found.push(ParseError::new(self.text, span, cause, hint));
+        if self.found.as_ref().is_none_or(ParseError::may_be_stored) {
+            self.found = Some(ParseError::new(self.text, span, cause, hint));
         }
     }
 }

@@ -9,9 +9,11 @@
 //! - Evaluating: `eval`, with `value`, `number`, `functions` and `like`. `explain` words the result.
 //! - Selecting: a [`Selector`] has the types and filters of one consumer. A [`SelectorSet`]
 //!   evaluates many, and its `index` skips those that cannot pass.
+//! - Names: [`Names`] finds those that no event has, because they are probably mistyped.
 //!
 //! Invariants:
-//! - Evaluation stops at the first error, which is the specification's "fail fast" mode.
+//! - A missing value is unknown, as in SQL. An unknown result is reported as the specification's error
+//!   `missingAttribute`. Evaluation stops at any other error.
 //! - The result depends only on the expression and the event. Work is counted in steps, never
 //!   timed, and the count does not depend on what other filters have read.
 //! - The index changes no result, and hides no error.
@@ -31,6 +33,7 @@ mod lexer;
 mod like;
 pub mod limits;
 mod lint;
+mod names;
 mod number;
 mod origin;
 mod parse_error;
@@ -48,6 +51,7 @@ use std::str::FromStr;
 
 use self::eval::Evaluator;
 pub use self::explain::{EvalError, Mismatch, ShownValue};
+pub use self::names::Names;
 pub use self::origin::Origin;
 pub use self::parse_error::ParseError;
 pub use self::selector::{Cause, Exclusion, Selector};
@@ -65,7 +69,6 @@ use crate::types::{Rejection, Subscription};
 pub struct Filter {
     text: Box<str>,
     root: Expr,
-    warnings: Vec<ParseError>,
 }
 
 /// The result of an expression for one event.
@@ -85,21 +88,15 @@ impl Evaluation {
 }
 
 impl Filter {
-    /// Parses any valid expression within the limits. What `FromStr` would refuse is among its
-    /// [warnings](Filter::warnings).
+    /// Parses any valid expression within the limits, also one that `FromStr` refuses. It is for stored
+    /// filters, which must keep running under a stricter build.
     pub fn parse_unchecked(text: &str) -> Result<Filter, ParseError> {
-        let root = parser::parse(text)?;
-        Ok(Filter { warnings: lint::warnings(text, &root), text: text.into(), root })
-    }
-
-    /// The places where the expression probably does not mean what its author thinks.
-    pub fn warnings(&self) -> &[ParseError] {
-        &self.warnings
+        Ok(Filter { root: parser::parse(text)?, text: text.into() })
     }
 
     /// Evaluates the expression for an event.
     pub fn evaluate(&self, subject: &Subject) -> Evaluation {
-        match Evaluator::new(subject).value(&self.root) {
+        match Evaluator::new(subject).result(&self.root) {
             Ok(value) => Evaluation { value: value.into_owned(), error: None },
             Err(fault) => Evaluation {
                 value: eval::value_after(fault, &self.root, subject),
@@ -114,10 +111,7 @@ impl FromStr for Filter {
 
     fn from_str(text: &str) -> Result<Filter, ParseError> {
         let filter = Filter::parse_unchecked(text)?;
-        match filter.warnings.iter().find(|warning| warning.is_fatal()) {
-            Some(mistake) => Err(mistake.clone()),
-            None => Ok(filter),
-        }
+        lint::mistake(text, &filter.root).map_or(Ok(filter), Err)
     }
 }
 
@@ -131,6 +125,19 @@ impl fmt::Display for Filter {
 pub fn check(subscription: &Subscription) -> Result<(), Rejection> {
     subscription.filter().map(Filter::from_str).transpose()?;
     Ok(())
+}
+
+/// Like [`check`], but a subscription may repeat the `stored` filter, in any spelling.
+pub fn check_unless_stored(asked: &Subscription, stored: Option<&str>) -> Result<(), Rejection> {
+    if with_existing_text(asked.clone(), stored).filter() == stored { Ok(()) } else { check(asked) }
+}
+
+/// Refuses an expression that no cluster accepts, not even as the repetition of a stored filter.
+pub fn check_storable(text: &str) -> Result<(), ParseError> {
+    match text.parse::<Filter>() {
+        Err(mistake) if !mistake.may_be_stored() => Err(mistake),
+        _ => Ok(()),
+    }
 }
 
 /// Gives `asked` the text of an `existing` filter if both parse to the same tree. The state machine

@@ -8,7 +8,7 @@ use crate::types::{Code, Rejection};
 /// The characters that a pointer shows before the place, and from it on.
 const CONTEXT_CHARS: usize = 48;
 
-/// The reason why an expression is refused, or a warning about it. `Display` gives the cause and
+/// The reason why an expression is refused. `Display` gives the cause and
 /// the position on one line. None of its texts has a control character of the expression.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ParseError(Box<Details>);
@@ -19,7 +19,7 @@ struct Details {
     hint: String,
     position: String,
     pointer: String,
-    is_fatal: bool,
+    may_be_stored: bool,
 }
 
 impl ParseError {
@@ -35,18 +35,18 @@ impl ParseError {
         let after = after.lines().next().unwrap_or_default();
         let pointer = pointer(before, after, span.of(text).chars().count());
         let (cause, hint) = (printable(cause), printable(hint));
-        ParseError(Box::new(Details { cause, hint, position, pointer, is_fatal: true }))
+        ParseError(Box::new(Details { cause, hint, position, pointer, may_be_stored: false }))
     }
 
-    /// Makes it a warning that does not prevent a definition.
-    pub(super) fn tolerated(mut self) -> ParseError {
-        self.0.is_fatal = false;
+    /// Marks a mistake that an earlier release accepted.
+    pub(super) fn once_accepted(mut self) -> ParseError {
+        self.0.may_be_stored = true;
         self
     }
 
-    /// Whether an expression with this error or warning is refused as a filter.
-    pub fn is_fatal(&self) -> bool {
-        self.0.is_fatal
+    /// Whether a cluster may have a filter with this mistake. Only it knows if the filter is repeated.
+    pub fn may_be_stored(&self) -> bool {
+        self.0.may_be_stored
     }
 
     /// Two lines: the expression's line, cut if it is long, and carets under the place.

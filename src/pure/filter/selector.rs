@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use super::eval::{Evaluator, Fault};
 use super::value::{Scalar, shorten};
-use super::{Filter, Mismatch, ParseError, Subject};
+use super::{Filter, Mismatch, Names, ParseError, Subject};
 use crate::types::{EventType, FilterError, Interest, OnFilterError, Seq, limits};
 
 /// The steps of matching one type pattern.
@@ -18,7 +18,10 @@ const PATTERN_STEPS: usize = 32;
 pub struct Selector {
     interest: Interest,
     on_error: OnFilterError,
+    /// Whether an unknown result counts as an error. Otherwise the event just does not pass.
+    unknown_is_error: bool,
     filters: OnceLock<Result<Vec<Stage>, ParseError>>,
+    names: OnceLock<Names>,
 }
 
 /// One of the filters of a selector.
@@ -54,9 +57,33 @@ pub(super) struct Failure<'f> {
 }
 
 impl Selector {
-    /// Creates a selector. Its filters are parsed when they are first needed.
+    /// Creates a selector for which an unknown result is an error. Its filters are parsed when they are
+    /// first needed.
     pub fn new(interest: Interest, on_error: OnFilterError) -> Selector {
-        Selector { interest, on_error, filters: OnceLock::new() }
+        Selector::of_proxy(interest, on_error, true)
+    }
+
+    /// Creates the selector of a proxy. Unless it `keeps_unknown`, an event with an unknown result is
+    /// filtered out without an error, and the selector watches for names that no event has.
+    pub fn of_proxy(interest: Interest, on_error: OnFilterError, keeps_unknown: bool) -> Selector {
+        let (filters, names) = (OnceLock::new(), OnceLock::new());
+        Selector { interest, on_error, unknown_is_error: keeps_unknown, filters, names }
+    }
+
+    /// A name that the filters need, and that none of the many events that they have judged has had.
+    pub fn lacking_name(&self) -> Option<&str> {
+        let names = self.names.get()?;
+        names.unseen().next().filter(|_| names.searched() >= limits::FILTER_NAME_EVENTS_MIN)
+    }
+
+    /// The names that are watched for, unless all are found.
+    #[inline]
+    pub(super) fn sought_names(&self) -> Option<&Names> {
+        let names = self.names.get_or_init(|| {
+            let stages = self.stages().ok().filter(|_| !self.unknown_is_error).unwrap_or_default();
+            Names::required_by(&Vec::from_iter(stages.iter().map(|stage| &stage.filter)))
+        });
+        (!names.are_found()).then_some(names)
     }
 
     /// The types and filters.
@@ -80,7 +107,10 @@ impl Selector {
             }
         }
         Ok(stages.iter().find_map(|Stage { filter, of_admin }| {
-            Some(Exclusion { of_admin: *of_admin, cause: Cause::Filter(filter.explain(subject)?) })
+            let mut mismatch = filter.explain(subject)?;
+            mismatch.unknown =
+                mismatch.error.take_if(|error| error.is_unknown() && !self.unknown_is_error);
+            Some(Exclusion { of_admin: *of_admin, cause: Cause::Filter(mismatch) })
         }))
     }
 
@@ -113,12 +143,17 @@ impl Selector {
         if !self.wants_type(subject, steps) {
             return Ok(false);
         }
+        *steps += self.sought_names().map_or(0, |names| names.search(subject));
         for stage in stages {
             let mut evaluator = Evaluator::new(subject);
-            let value = evaluator.value(&stage.filter.root);
+            let value = evaluator.result(&stage.filter.root);
             *steps += evaluator.steps;
-            if !matches!(value.map_err(|fault| Failure { stage, fault })?, Scalar::Bool(true)) {
-                return Ok(false);
+            match value {
+                Ok(Scalar::Bool(true)) => {}
+                Err(fault) if self.unknown_is_error || !fault.is_unknown() => {
+                    return Err(Failure { stage, fault });
+                }
+                _ => return Ok(false),
             }
         }
         Ok(true)

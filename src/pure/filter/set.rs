@@ -1,6 +1,7 @@
 //! The evaluation of a batch of events for many selectors.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use super::index::{Group, Index};
@@ -134,7 +135,15 @@ impl Batch<'_> {
             self.stop(&group.members, event.seq);
             return false;
         }
-        for &member in group.candidates(event.subject, steps) {
+        let candidates = group.candidates(event.subject, steps);
+        // Members that are evaluated only for events that lack the key must learn that others have it.
+        if candidates.len() < group.members.len()
+            && (group.skipped.fetch_add(1, Ordering::Relaxed) + 1).is_power_of_two()
+        {
+            let sought = group.members.iter().filter_map(|m| self.selectors[*m].sought_names());
+            *steps += sought.map(|names| names.note(event.subject)).sum::<usize>();
+        }
+        for &member in candidates {
             if self.members.contains(member) {
                 self.evaluate(member, event);
             }

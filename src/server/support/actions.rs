@@ -10,23 +10,26 @@ use super::reports::{DroppedEvents, forecast_one};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{
-    BridgeUpdate, Direction, ExpectedLoss, Forecast, LossKind, Name, QosValues, QuotaSpec, Side,
-    Start, TypePattern,
+    BridgeUpdate, Cause, Direction, ExpectedLoss, Forecast, LossKind, Name, QosValues, QuotaSpec,
+    Rejection, Side, Start, TypePattern,
 };
 use crate::wire::admin::{
-    AdminChanged, AdminServiceRequest as Request, Answer, BridgeRemoved, BridgeUpdated,
-    ChannelReport, Cut, Erased, Erasure, FilterChanged, ProxyMoved, Purged, QosSpec, QuotaReport,
-    Subscribed, Target, UserChange, UserReport,
+    AcceptedLosses, AdminChanged, AdminServiceRequest as Request, Answer, BridgeRemoved,
+    BridgeUpdated, ChannelReport, Cut, Erased, Erasure, FilterChanged, ProxyMoved, Purged, QosSpec,
+    QuotaReport, Subscribed, Target, UserChange, UserReport,
 };
 
 type Admin = AdminClient<Network>;
+type Outcome<'a, T> = BoxFuture<'a, Result<T, AdminError>>;
 type Prepared<'a, T> = Result<Action<'a, T>, AdminError>;
 
 /// An action that has not been carried out yet.
 pub struct Action<'a, T> {
     pub preview: Preview,
-    /// Awaiting it carries the action out.
-    pub result: BoxFuture<'a, Result<T, AdminError>>,
+    admin: &'a Admin,
+    /// The losses that it may cause; `None` for all, as in an action that is meant to delete.
+    accepted: Option<AcceptedLosses>,
+    carry_out: Box<dyn FnOnce(Admin) -> Outcome<'a, T> + Send + 'a>,
 }
 
 /// What a person should know before an action.
@@ -38,21 +41,84 @@ pub struct Preview {
     pub is_always_asked: bool,
 }
 
-impl<T> Action<'_, T> {
+impl<'a, T: Send + 'a> Action<'a, T> {
+    /// An action that is meant to delete, or loses no events.
+    fn new(admin: &'a Admin, preview: Preview, result: Outcome<'a, T>) -> Action<'a, T> {
+        Action { preview, admin, accepted: None, carry_out: Box::new(|_| result) }
+    }
+
     fn always_asked(mut self) -> Self {
         self.preview.is_always_asked = true;
         self
     }
+
+    /// With `consents`, lets it lose whatever it does.
+    pub fn accepting_losses(mut self, consents: bool) -> Self {
+        self.accepted = self.accepted.filter(|_| !consents);
+        self
+    }
+
+    /// Lets it lose what its forecast has, which a person has seen.
+    pub fn accept_forecast(&mut self) {
+        let seen =
+            self.preview.forecast.losses.iter().map(|loss| (loss.kind, loss.channel.clone()));
+        if let Some(accepted) = &mut self.accepted {
+            accepted.extend(seen);
+        }
+    }
+
+    /// Returns the forecast, and a future that carries the action out.
+    pub fn start(self) -> (Forecast, Outcome<'a, T>) {
+        let Action { preview: Preview { forecast, .. }, admin, accepted, carry_out } = self;
+        // The leader checks again, unless it speaks protocol 18.
+        let checked = accepted.as_ref().map_or(Ok(()), |some| check_consent(&forecast, some));
+        let result = match checked {
+            Ok(()) => carry_out(admin.accepting(accepted)),
+            Err(refusal) => std::future::ready(Err(AdminError::Refused(refusal))).boxed(),
+        };
+        (forecast, result)
+    }
 }
 
-async fn prepare<'a, T>(
-    admin: &Admin,
+/// Refuses a change whose forecast loses events that are not `accepted`. One that will be refused anyway goes on,
+/// to report that itself.
+pub(crate) fn check_consent(
+    forecast: &Forecast,
+    accepted: &AcceptedLosses,
+) -> Result<(), Rejection> {
+    let mut losses = forecast.losses.iter().filter(|loss| {
+        loss.events != Some(0) && !accepted.contains(&(loss.kind, loss.channel.clone()))
+    });
+    let Some(first) = losses.next().filter(|_| forecast.refusal.is_none()) else { return Ok(()) };
+    let more = if losses.next().is_some() { ", and more" } else { "" };
+    let details = format!("{}{more}; nothing was changed", first.message);
+    Err(Cause::NeedsConsent.rejection_with(&details))
+}
+
+async fn preview(admin: &Admin, request: Request, question: String) -> Result<Preview, AdminError> {
+    Ok(Preview { forecast: forecast_one(admin, request).await?, question, is_always_asked: false })
+}
+
+async fn prepare<'a, T: Send + 'a>(
+    admin: &'a Admin,
     request: Request,
     question: String,
-    result: BoxFuture<'a, Result<T, AdminError>>,
+    result: Outcome<'a, T>,
 ) -> Prepared<'a, T> {
-    let forecast = forecast_one(admin, request).await?;
-    Ok(Action { preview: Preview { forecast, question, is_always_asked: false }, result })
+    Ok(Action::new(admin, preview(admin, request, question).await?, result))
+}
+
+/// Prepares a change that loses events only as a side effect, and so needs consent. `change` gets a client that
+/// has it.
+async fn prepare_change<'a, T, F: Future<Output = Result<T, AdminError>> + Send + 'a>(
+    admin: &'a Admin,
+    request: Request,
+    question: String,
+    change: impl FnOnce(Admin) -> F + Send + 'a,
+) -> Prepared<'a, T> {
+    let (preview, accepted) = (preview(admin, request, question).await?, AcceptedLosses::new());
+    let carry_out = Box::new(move |admin: Admin| change(admin).boxed());
+    Ok(Action { preview, admin, accepted: Some(accepted), carry_out })
 }
 
 pub async fn remove_channel<'a>(
@@ -122,16 +188,20 @@ pub enum ErasureMode {
     WithPreview,
 }
 
-/// Call [`Erased::check`] on the result.
+/// Call [`Erased::check`] on the result. With `if_any`, the filter may read names that no event has.
 pub async fn erase_events<'a>(
     admin: &'a Admin,
     channel: &'a Name,
     erasure: &'a Erasure,
-    mode: ErasureMode,
+    (mode, if_any): (ErasureMode, bool),
 ) -> Prepared<'a, Answer<Erased>> {
+    let erase = move |dry_run: bool| match if_any {
+        true => admin.erase_events_if_any(channel, erasure, dry_run).boxed(),
+        false => admin.erase_events(channel, erasure, dry_run).boxed(),
+    };
     let mut forecast = Forecast::default();
     if mode == ErasureMode::WithPreview {
-        let found = admin.erase_events(channel, erasure, true).await?.value;
+        let found = erase(true).await?.value;
         let counts =
             [(LossKind::History, found.erased), (LossKind::DeadLetters, found.dead_letters)];
         for (kind, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
@@ -151,8 +221,8 @@ pub async fn erase_events<'a>(
     let question = format!(
         "Erase the events of channel '{channel}' {which} for good, even if they were not delivered yet?"
     );
-    let result = admin.erase_events(channel, erasure, mode == ErasureMode::DryRun).boxed();
-    Ok(Action { preview: Preview { forecast, question, is_always_asked: false }, result })
+    let preview = Preview { forecast, question, is_always_asked: false };
+    Ok(Action::new(admin, preview, erase(mode == ErasureMode::DryRun)))
 }
 
 pub async fn seek<'a>(
@@ -161,14 +231,15 @@ pub async fn seek<'a>(
     proxy: &'a Name,
     start: Start,
 ) -> Prepared<'a, Answer<ProxyMoved>> {
-    let request = Request::Seek { channel: channel.clone(), proxy: proxy.clone(), start };
+    let request =
+        Request::Seek { channel: channel.clone(), proxy: proxy.clone(), start, accepted: None };
     let question = format!(
         "Earlier events will be skipped, and later ones delivered again even if they were finished or \
          cancelled. Move proxy '{proxy}' of channel '{channel}' to {}?",
         position_text(start)
     );
-    let result = admin.seek(channel, proxy, start).boxed();
-    prepare(admin, request, question, result).await.map(Action::always_asked)
+    let change = move |admin: Admin| async move { admin.seek(channel, proxy, start).await };
+    prepare_change(admin, request, question, change).await.map(Action::always_asked)
 }
 
 pub async fn set_qos<'a>(
@@ -176,9 +247,11 @@ pub async fn set_qos<'a>(
     target: &'a Target,
     spec: &'a QosSpec,
 ) -> Prepared<'a, (Answer<QosValues>, Cut)> {
-    let request = Request::SetQos { target: target.clone(), wish: spec.clone() };
-    let result = repeated(|| admin.change_qos_as_text(target, spec)).boxed();
-    let mut action = prepare(admin, request, String::new(), result).await?;
+    let request = Request::SetQos { target: target.clone(), wish: spec.clone(), accepted: None };
+    let change = move |admin: Admin| async move {
+        repeated(|| admin.change_qos_as_text(target, spec)).await
+    };
+    let mut action = prepare_change(admin, request, String::new(), change).await?;
     let Preview { forecast, question, .. } = &mut action.preview;
     let losses = Vec::from_iter(forecast.losses.iter().map(|loss| loss.message.as_str()));
     let more = if losses.len() > 1 { ", and more" } else { "" };
@@ -192,10 +265,12 @@ pub async fn set_filter<'a>(
     target: &'a Target,
     filter: &'a str,
 ) -> Prepared<'a, Answer<FilterChanged>> {
-    let request = Request::SetFilter { target: target.clone(), filter: Some(filter.into()) };
+    let request =
+        Request::SetFilter { target: target.clone(), filter: Some(filter.into()), accepted: None };
     let question =
         format!("Set the filter of {target}, and drop the pending events that do not pass?");
-    prepare(admin, request, question, admin.set_filter(target, Some(filter)).boxed()).await
+    let change = move |admin: Admin| async move { admin.set_filter(target, Some(filter)).await };
+    prepare_change(admin, request, question, change).await
 }
 
 pub async fn change_types<'a>(
@@ -204,11 +279,16 @@ pub async fn change_types<'a>(
     add: &'a [TypePattern],
     remove: &'a [TypePattern],
 ) -> Prepared<'a, Answer<Subscribed>> {
-    let request =
-        Request::Subscribe { target: target.clone(), add: add.to_vec(), remove: remove.to_vec() };
+    let request = Request::Subscribe {
+        target: target.clone(),
+        add: add.to_vec(),
+        remove: remove.to_vec(),
+        accepted: None,
+    };
     let question =
         format!("Change the types of {target}, and drop the pending events of other types?");
-    prepare(admin, request, question, admin.subscribe(target, add, remove).boxed()).await
+    let change = move |admin: Admin| async move { admin.subscribe(target, add, remove).await };
+    prepare_change(admin, request, question, change).await
 }
 
 pub async fn set_quota<'a>(
@@ -216,9 +296,10 @@ pub async fn set_quota<'a>(
     name: &'a Name,
     spec: &'a QuotaSpec,
 ) -> Prepared<'a, Answer<QuotaReport>> {
-    let request = Request::SetQuota { name: name.clone(), spec: spec.clone() };
+    let request = Request::SetQuota { name: name.clone(), spec: spec.clone(), accepted: None };
     let question = format!("Set quota '{name}', and delete the history that exceeds it?");
-    prepare(admin, request, question, admin.set_quota(name, spec).boxed()).await
+    let change = move |admin: Admin| async move { admin.set_quota(name, spec).await };
+    prepare_change(admin, request, question, change).await
 }
 
 pub async fn change_user<'a>(
@@ -245,14 +326,15 @@ pub async fn update_bridge<'a>(
     name: &'a Name,
     update: &'a BridgeUpdate,
 ) -> Prepared<'a, (Answer<BridgeUpdated>, Vec<DroppedEvents>)> {
-    let request = Request::UpdateBridge { name: name.clone(), update: update.clone() };
+    let request =
+        Request::UpdateBridge { name: name.clone(), update: update.clone(), accepted: None };
     let question = format!("Change bridge '{name}', so that those events are never transferred?");
-    let result = async move {
+    let change = move |admin: Admin| async move {
         let is_removed = |way, channel: &Name| update.removed.contains(&(way, channel.clone()));
-        let dropped = waiting(admin, name, &is_removed).await?;
-        Ok((admin.update_bridge(name, update).await?, dropped))
+        let dropped = waiting(&admin, name, &is_removed).await?;
+        Ok::<_, AdminError>((admin.update_bridge(name, update).await?, dropped))
     };
-    prepare(admin, request, question, result.boxed()).await
+    prepare_change(admin, request, question, change).await
 }
 
 /// The result has the events that waited for the bridge.

@@ -101,8 +101,8 @@ hosts_forget) host; stop ;;
 hosts_resume) host ;;
 jobs_restart | jobs_retry) take_job; SEQ=1 ;;
 jobs_start) aqueduct pub "$CHANNEL" x --start-time +1h; SEQ=6 ;;
-keep_forever) aqueduct qos set "$CHANNEL" retention=7d ;;
-limit_age) aqueduct qos set "$CHANNEL" retention=3650d; LIMIT=retention=7d ;;
+keep_forever) aqueduct qos set "$CHANNEL" retention=7d --yes ;;
+limit_age) aqueduct qos set "$CHANNEL" retention=3650d --yes; LIMIT=retention=7d ;;
 node_bootstrap) runner=serve extra=$ports ;;
 node_join) own_cluster first; runner=serve extra=$ports ;;
 proxy_create) PROXY=another ;;
@@ -119,6 +119,11 @@ user_key_rm) user; ID=$(aqueduct user key add "$USER" -o jsonl | field access_ke
 user_rotate_to_file) user; FILE=rotated ;;
 user_* | whoami_with) user; OPTIONS="--append $CHANNEL" ;;
 webhook_*) webhook ;;
+esac
+
+# At a terminal, these ask.
+case $1 in
+admin_subscribe | filter_of_admin | limit_age | limit_history_* | proxy_seek) extra=--yes ;;
 esac
 
 report() { aqueduct channel show "$id" --servers "$MAIN" -o json; }

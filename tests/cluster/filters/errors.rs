@@ -6,8 +6,8 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::steps::{includes, ledger, order, publish, receive_all, run};
-use crate::support::{Cluster, cluster};
+use super::steps::{fails, includes, ledger, order, publish, receive_all, run, until};
+use crate::support::{Cluster, both, cluster};
 
 const POLICIES: [&str; 3] = ["skip", "deliver", "dead_letter"];
 
@@ -25,7 +25,7 @@ async fn errors_in_metrics(cluster: &Cluster, proxy: &str) -> Option<f64> {
     lines.find(|line| line.contains(&label))?.rsplit(' ').next()?.parse().ok()
 }
 
-/// Of each four events one passes, one does not, and two cannot be evaluated.
+/// Of each four events one passes, one does not, one fails, and one is unknown.
 async fn publish_four(cluster: &Cluster) {
     let events = [json!({"size": 11}), json!({"size": "big"}), json!({"size": 1}), json!({})];
     publish(cluster, "default", events).await;
@@ -35,18 +35,23 @@ async fn publish_four(cluster: &Cluster) {
 async fn check_counts(cluster: &Cluster, rounds: u64) {
     let outcomes = [(1, 3, 0), (3, 1, 0), (1, 1, 2)];
     for (name, (pending, filtered, dead_lettered)) in POLICIES.into_iter().zip(outcomes) {
+        // An unknown result is an error only where such events are to be kept.
+        let (errors, seq, kind) = match name {
+            "skip" => (rounds, 4 * rounds - 2, "cast"),
+            _ => (2 * rounds, 4 * rounds, "missingAttribute"),
+        };
         let expected = json!({
             "pending": pending * rounds,
             "filtered": filtered * rounds,
             "dead_lettered": dead_lettered * rounds,
             "on_filter_error": name,
-            "filter_errors": 2 * rounds,
-            "last_filter_error": {"seq": 4 * rounds, "kind": "missingAttribute"},
+            "filter_errors": errors,
+            "last_filter_error": {"seq": seq, "kind": kind},
         });
         let shown = ledger(cluster, "default", name, expected).await;
         let message = shown["last_filter_error"]["message"].to_string();
         assert!(message.contains("size"), "{message}");
-        assert_eq!(errors_in_metrics(cluster, name).await, Some(2.0 * rounds as f64), "{name}");
+        assert_eq!(errors_in_metrics(cluster, name).await, Some(errors as f64), "{name}");
     }
 }
 
@@ -109,7 +114,8 @@ async fn hostile_bodies_and_patterns_do_not_hold_up_another_proxy() {
 
     let pattern = format!("'{}%b'", "%a".repeat(30));
     let costly = format!("data.text LIKE {pattern} OR data.text LIKE '%a_a_a_c%'");
-    run(&cluster, &format!("proxy create default costly --from all --filter \"{costly}\"")).await;
+    let create = "proxy create default costly --from all --qos on_filter_error=skip";
+    run(&cluster, &format!("{create} --filter \"{costly}\"")).await;
     let started = Instant::now();
     let good = json!({"n": 1, "data": {"text": format!("{}b", "a".repeat(30))}});
     assert_eq!(publish(&cluster, "default", [good]).await, [5]);
@@ -118,6 +124,54 @@ async fn hostile_bodies_and_patterns_do_not_hold_up_another_proxy() {
 
     assert_eq!(receive_all(&cluster, "default", "costly").await, [5].into());
     let shown = ledger(&cluster, "default", "costly", json!({"acked": 1, "filtered": 4})).await;
-    assert!(shown["filter_errors"].as_u64() >= Some(2), "{shown:#}");
+    assert!(shown["filter_errors"].as_u64() >= Some(1), "{shown:#}");
     assert_eq!(cluster.status().await.expect("a status")["term"], term);
+}
+
+#[tokio::test]
+async fn by_default_an_unknown_result_is_filtered_and_an_error_makes_a_dead_letter() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, r#"proxy create default p --filter "coupon = 'VIP' OR size > 10""#).await;
+    publish_four(&cluster).await;
+    let outcomes = json!({"pending": 1, "filtered": 2, "dead_lettered": 1, "filter_errors": 1});
+    ledger(&cluster, "default", "p", outcomes).await;
+    assert_eq!(receive_all(&cluster, "default", "p").await, [1].into());
+    let mixed = r#"proxy create default q --filter "size = 1 OR size > 5 AND size < 9""#;
+    fails(&cluster, mixed, 3, "parentheses").await;
+}
+
+#[tokio::test]
+async fn a_name_that_no_event_has_is_refused_or_makes_its_proxy_failing() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "proxy create default early --filter sise>1").await;
+    run(&cluster, "proxy create default chosen --filter sise>1 --qos on_filter_error=skip").await;
+    run(&cluster, "pub default x --type box --field size=5").await;
+    run(&cluster, "pub default x --type box --count 100").await;
+    let file = cluster.path("typo.toml");
+    std::fs::write(&file, "[channels.default.proxies.p]\nfilter = 'sise > 1'\n").unwrap();
+    for line in [
+        "proxy create default p --filter sise>1",
+        "pull default --name p --filter sise>1",
+        "admin create default a --filter sise>1",
+        r#"filter set default "size > 1 OR sise > 1" --proxy early --yes"#,
+        &format!("bridge add b --to {} --export default --filter sise>1", cluster.servers()),
+        &format!("apply {} --dry-run", file.display()),
+    ] {
+        fails(&cluster, line, 3, "reads sise, which none of the newest 101 events").await;
+    }
+    for line in [
+        "proxy create default early --filter sise>1",
+        "proxy create default oldest --filter size>1",
+        "proxy create default typed --type letter --filter sise>1",
+        r#"proxy create default optional --filter "EXISTS sise AND sise > 1""#,
+    ] {
+        run(&cluster, line).await;
+    }
+
+    let early = json!({"proxy": "early", "activity": {"condition": "failing"}});
+    until(&cluster, "status", json!({"troubled_proxies": [early]})).await;
+    let text = both(&cluster.run(&["explain", "default", "--proxy", "early"]).await);
+    assert!(text.contains("Its filter reads sise"), "{text}");
+    run(&cluster, "pub default x --field sise=0").await;
+    until(&cluster, "status", json!({"troubled_proxy_count": 0})).await;
 }

@@ -75,7 +75,7 @@ async fn an_edit_holds_when_the_leader_dies_right_after_it() {
     let leader = cluster.leader().await;
 
     let racing = publish(&cluster, "default", orders(2000)).await;
-    run(&cluster, r#"filter set default "region IN ('uk', 'us')" --proxy p"#).await;
+    run(&cluster, r#"filter set default "region IN ('uk', 'us')" --proxy p --yes"#).await;
     cluster.local.node(leader).expect("a node of ours").kill().await.expect("kill the leader");
     let after = publish(&cluster, "default", orders(400)).await;
 

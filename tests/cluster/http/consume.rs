@@ -295,10 +295,10 @@ async fn polls_and_settlements_wait_through_the_death_of_the_leader() {
 #[tokio::test]
 async fn a_pull_warns_of_a_filter_that_fails() {
     let cluster = cluster(1, &[]).await;
-    define(&cluster, "--filter total>1").await;
+    define(&cluster, "--filter total>1 --qos on_filter_error=dead_letter").await;
     run(&cluster, r#"pub jobs {"total":5}"#).await;
     let deadline = std::time::Instant::now() + crate::support::SOON;
-    while run(&cluster, "proxy show jobs work").await[0]["filtered"] != 1 {
+    while run(&cluster, "proxy show jobs work").await[0]["dead_lettered"] != 1 {
         assert!(std::time::Instant::now() < deadline, "the event is not evaluated");
     }
     let pulled = nodes(&cluster)[0].json("POST", PULL, json!({})).await.json(200);

@@ -83,7 +83,8 @@ fn the_page_of_limits_is_current() {
             SCHEDULE_EXPRESSION_BYTES_MAX
         ]
     );
-    let mut filters = rows!(shared, common, [FILTER_BYTES_MAX]);
+    let mut filters =
+        rows!(shared, common, [FILTER_BYTES_MAX, FILTER_NAME_EVENTS_MAX, FILTER_NAME_EVENTS_MIN]);
     filters.extend(rows!(
         "src/pure/filter/limits.rs",
         filter,

@@ -32,6 +32,8 @@ pub enum Cause {
     UnknownPool { name: Name },
     /// The setting `webhook_allow` lacks `host`, which is a name or an IP address.
     WebhookNotAllowed { host: String },
+    /// The change would lose events as a side effect, and the request does not accept that.
+    NeedsConsent,
 }
 
 impl Cause {
@@ -91,6 +93,12 @@ impl Cause {
             Cause::ClosedByOperator => {
                 (Code::ShuttingDown, "an operator closed this connection".into(), String::new())
             }
+            Cause::NeedsConsent => (
+                Code::NotAllowed,
+                "the change needs consent: ".into(),
+                "if you mean it, pass --yes; over HTTP and in a client package, set accept_losses"
+                    .into(),
+            ),
             Cause::UnknownUser { name } => (
                 Code::BadRequest,
                 format!("there is no user '{name}'"),

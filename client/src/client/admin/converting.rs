@@ -22,7 +22,14 @@ impl<N: Net> AdminClient<N> {
         target: &Target,
         filter: Option<&str>,
     ) -> Result<Answer<FilterChanged>, AdminError> {
-        request!(self, SetFilter { target: target.clone(), filter: filter.map(str::to_string) })
+        request!(
+            self,
+            SetFilter {
+                target: target.clone(),
+                filter: filter.map(str::to_string),
+                accepted: self.accepted.clone()
+            }
+        )
     }
 
     /// Gives a host the weight 0 until [`Self::resume_host`].

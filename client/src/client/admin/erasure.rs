@@ -16,7 +16,22 @@ impl<N: Net> AdminClient<N> {
     ///
     /// A long history takes several requests. If a later one fails, the result is [`AdminError::Unknown`], and
     /// says how many events were erased before. An erasure can be repeated.
+    ///
+    /// It is refused if the channel has events, and the filter reads a name that none of them has.
     pub async fn erase_events(
+        &self,
+        channel: &Name,
+        erasure: &Erasure,
+        dry_run: bool,
+    ) -> Result<Answer<Erased>, AdminError> {
+        if matches!(erasure, Erasure::Filter(_)) {
+            self.find_names(channel, erasure).await?;
+        }
+        self.erase_events_if_any(channel, erasure, dry_run).await
+    }
+
+    /// Like [`Self::erase_events`], but the filter may read names that no event has.
+    pub async fn erase_events_if_any(
         &self,
         channel: &Name,
         erasure: &Erasure,
@@ -29,7 +44,29 @@ impl<N: Net> AdminClient<N> {
             step.value.add_earlier(total.value);
             total = step;
         }
+        total.value.unseen_names = None;
         Ok(total)
+    }
+
+    /// Makes a dry run until it has found each name of the filter, which its first request usually does.
+    async fn find_names(&self, channel: &Name, erasure: &Erasure) -> Result<(), AdminError> {
+        let (mut unseen, mut cursor) = (None::<Vec<String>>, None);
+        loop {
+            let step = self.erase_some(channel, erasure, true, cursor).await?.value;
+            if let Some(mut names) = step.unseen_names {
+                names.retain(|name| unseen.as_ref().is_none_or(|earlier| earlier.contains(name)));
+                unseen = Some(names);
+            }
+            cursor = step.next;
+            // An unreadable event may have the names, and fails the erasure anyway.
+            if !step.unreadable.is_empty() || unseen.as_ref().is_some_and(Vec::is_empty) {
+                return Ok(());
+            }
+            if cursor.is_none() {
+                let name = unseen.into_iter().flatten().next();
+                return name.map_or(Ok(()), |name| Err(unknown_name(channel, &name)));
+            }
+        }
     }
 
     async fn erase_some(
@@ -63,7 +100,7 @@ impl Erased {
             self.filter_errors.count, error.seq, error.message
         );
         Err(Rejection::new(Code::BadRequest, message).hint(
-            "repeat it with a filter that holds or not for each event, such as \"EXISTS data.customer AND data.customer = 'c-17'\"",
+            "repeat it with a filter that holds or not for each event; a comparison with a text, such as data.customer = '17', never fails",
         ))
     }
 
@@ -76,6 +113,16 @@ impl Erased {
         self.unreadable.splice(..0, earlier.unreadable);
         self.unreadable.truncate(UNREADABLE_MAX);
     }
+}
+
+fn unknown_name(channel: &Name, name: &str) -> AdminError {
+    let message = format!(
+        "the filter reads {name}, which no event of channel '{channel}' has; nothing was erased"
+    );
+    AdminError::Refused(Rejection::new(Code::BadRequest, message).hint(
+        "correct the name: data.x is in the body, x is a field, and 'x' is a text. If it is right, pass \
+         --if-any; over HTTP, set if_any",
+    ))
 }
 
 /// The error of an erasure that has failed after some requests. The other errors mean that nothing has changed.

@@ -4,8 +4,8 @@ use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{
-    BridgeSpec, BridgeUpdate, ClusterId, Forecast, JobPage, JobQuery, LaneId, MoveSpec, MoveTask,
-    Name, NodeId, Provenances, ProxyUpdate, QueueName, QuotaSpec, Seq, Side, Start, TokenDigest,
+    BridgeSpec, ClusterId, Forecast, JobPage, JobQuery, LaneId, MoveSpec, MoveTask, Name, NodeId,
+    Provenances, ProxyUpdate, QueueName, Seq, Side, TokenDigest,
 };
 use crate::wire::admin::*;
 

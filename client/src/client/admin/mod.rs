@@ -9,6 +9,9 @@
 //! - An idempotent change is repeated, and ends as done or as [`AdminError::Unknown`].
 //! - Any other change is not repeated, and ends as [`AdminError::Unknown`].
 //!
+//! A change that would lose events as a side effect, such as a lower limit, is refused unless it comes from
+//! [`AdminClient::accepting_losses`].
+//!
 //! Long answers arrive in pages, which the client joins. A request that the cluster is too old for is
 //! refused with the code `version_mismatch`.
 //!
@@ -29,6 +32,7 @@
 
 mod call;
 mod clusters;
+mod consent;
 mod converting;
 mod dead_letters;
 pub(crate) mod dial;
@@ -58,6 +62,7 @@ use super::KnownMembers;
 use crate::transport::{Net, TcpNet};
 use crate::types::{ClusterId, Rejection, debug_without_token};
 use crate::wire::PROTOCOL_VERSION;
+use crate::wire::admin::AcceptedLosses;
 
 /// Connection and retry settings of an [`AdminClient`].
 #[derive(Clone)]
@@ -118,6 +123,8 @@ pub struct AdminClient<N: Net = TcpNet> {
     version_max: u16,
     /// Whether a request is repeated while an index of keys is being built.
     waits_for_index: bool,
+    /// The losses that a change may cause as a side effect; `None` for all.
+    accepted: Option<AcceptedLosses>,
     members: KnownMembers,
     link: Arc<Mutex<Link>>,
 }
@@ -139,6 +146,7 @@ impl<N: Net> AdminClient<N> {
             net,
             version_max: PROTOCOL_VERSION,
             waits_for_index: true,
+            accepted: Some(AcceptedLosses::new()),
             members,
             link,
         }

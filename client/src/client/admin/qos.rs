@@ -62,7 +62,10 @@ impl<N: Net> AdminClient<N> {
     ) -> Result<(Answer<QosValues>, Cut), AdminError> {
         // Read first, so that no request can fail after the change was made.
         let above = self.levels_above(&self.qos(target).await?.value).await?;
-        let answer = request!(self, SetQos { target: target.clone(), wish: spec.clone() })?;
+        let answer = request!(
+            self,
+            SetQos { target: target.clone(), wish: spec.clone(), accepted: self.accepted.clone() }
+        )?;
         let cut = answer.value.cut;
         Ok((answer.map(|set| set.report.into_values(&above)), cut))
     }
@@ -100,7 +103,12 @@ impl<N: Net> AdminClient<N> {
     ) -> Result<Answer<Subscribed>, AdminError> {
         request!(
             self,
-            Subscribe { target: target.clone(), add: add.to_vec(), remove: remove.to_vec() }
+            Subscribe {
+                target: target.clone(),
+                add: add.to_vec(),
+                remove: remove.to_vec(),
+                accepted: self.accepted.clone()
+            }
         )
     }
 }

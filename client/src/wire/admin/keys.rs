@@ -120,4 +120,9 @@ pub struct Erased {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore, value_type = Option<Object>))]
     pub next: Option<ErasureCursor>,
+    /// The names in the filter that no event of this request has had, unless it has read none.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore, value_type = Option<Object>))]
+    pub unseen_names: Option<Vec<String>>,
 }

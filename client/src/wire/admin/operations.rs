@@ -17,6 +17,9 @@
 //! `draft` and `handler` can use the node's `AdminContext` as `admin` and the `Principal` as `caller`, and `handler`
 //! also the `Call` as `call`.
 //!
+//! An operation that can lose events as a side effect has the argument `accepted`, and an arm in `accepted_losses`
+//! of `redefine.rs`. The leader checks that before it calls the handler.
+//!
 //! The names of operations and arguments are part of the wire format. A new row goes at the end.
 
 /// Passes the table to the macro `$expand`.
@@ -145,7 +148,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Sets or unsets QoS properties. If one change is invalid, none is applied.
-    priv fn set_qos(target: Target, wish as spec: QosSpec) -> Answer<QosSet> = SetQos {
+    priv fn set_qos(target: Target, wish as spec: QosSpec, accepted as _accepted: Option<AcceptedLosses>)
+        -> Answer<QosSet> = SetQos {
         kind: Change, on: Leader, needs: manage(target.channel()), record: of_target(target), outcome: None,
         draft: Some(admin.draft_qos(target, &spec)?),
         handler: call.changed(admin.set_qos(&target, &spec).await)
@@ -195,8 +199,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Changes the event types that an admin or a proxy receives (OMG `subscription_change`).
-    priv fn subscribe(target: Target, add: Vec<TypePattern>, remove: Vec<TypePattern>)
-        -> Answer<Subscribed> = Subscribe {
+    priv fn subscribe(target: Target, add: Vec<TypePattern>, remove: Vec<TypePattern>,
+        accepted as _accepted: Option<AcceptedLosses>) -> Answer<Subscribed> = Subscribe {
         kind: Idempotent, on: Leader, needs: manage(target.channel()), record: of_target(target), outcome: None,
         draft: Some(qos::draft_types(target, add, remove)),
         handler: call.changed(admin.subscribe(&target, add, remove).await)
@@ -315,9 +319,10 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Replaces or removes the filter of a proxy, a consumer admin or a supplier admin.
-    priv fn set_filter(target: Target, filter: Option<String>) -> Answer<FilterChanged> = SetFilter {
+    priv fn set_filter(target: Target, filter: Option<String>, accepted as _accepted: Option<AcceptedLosses>)
+        -> Answer<FilterChanged> = SetFilter {
         kind: Idempotent, on: Leader, needs: manage(target.channel()), record: of_target(target), outcome: None,
-        draft: Some(admin.draft_filter(target, filter.as_deref())?),
+        draft: Some(filters::draft_filter(target, filter.as_deref())),
         handler: call.changed(admin.set_filter(&target, filter.as_deref()).await)
     }
 
@@ -364,7 +369,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
 
     /// Moves a proxy back into history or forward, so that every retained event from `start` on is pending.
     /// The proxy gets a new id and a new ledger.
-    pub fn seek(&channel: Name, &proxy: Name, start: Start) -> Answer<ProxyMoved> = Seek {
+    priv fn seek(channel: Name, proxy: Name, start: Start, accepted as _accepted: Option<AcceptedLosses>)
+        -> Answer<ProxyMoved> = Seek {
         kind: Change, on: Leader, needs: manage(channel), record: defined(Proxy, "changed", Some(channel), proxy),
         outcome: None, draft: Some(admin.draft_seek(channel, proxy, start)?),
         handler: call.changed(admin.seek(&channel, &proxy, start).await)
@@ -598,7 +604,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Changes a bridge, all or nothing. The legs that stay keep their waiting events.
-    pub fn update_bridge(&name: Name, &update: BridgeUpdate) -> Answer<BridgeUpdated> = UpdateBridge {
+    priv fn update_bridge(name: Name, update: BridgeUpdate, accepted as _accepted: Option<AcceptedLosses>)
+        -> Answer<BridgeUpdated> = UpdateBridge {
         kind: Change, on: Leader, needs: Operator, record: defined(Bridge, "changed", None, name), outcome: None,
         draft: Some(admin.draft_bridge_update(name, update)?),
         handler: call.changed(admin.update_bridge(&name, update).await)
@@ -852,7 +859,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
 
     /// Creates a quota, or replaces all of it. A limit below the present use refuses only what is new, but
     /// history beyond `max_bytes` is trimmed at once.
-    pub fn set_quota(&name: Name, &spec: QuotaSpec) -> Answer<QuotaReport> = SetQuota {
+    priv fn set_quota(name: Name, spec: QuotaSpec, accepted as _accepted: Option<AcceptedLosses>)
+        -> Answer<QuotaReport> = SetQuota {
         kind: Idempotent, on: Leader, needs: Operator, record: defined(Quota, "changed", None, name), outcome: None,
         draft: Some(quotas::draft_quota(name, spec)?),
         handler: call.changed(admin.set_quota(&name, spec).await)

@@ -21,7 +21,7 @@ pub fn bridge_spec(flags: &BridgeAdd) -> Result<BridgeSpec, Failure> {
     ] {
         for text in filters {
             let (channel, filter) = split_filter(text);
-            expression::check(Some(filter))?;
+            expression::check_definition(Some(filter))?;
             add_filter(&mut legs, (way, channel.as_ref()), filter, text)?;
         }
     }
@@ -67,7 +67,7 @@ pub fn bridge_update(flags: &BridgeSet, now: &BridgeReport) -> Result<BridgeUpda
         let names_some = legs[..named].iter().any(|leg| way.is_none_or(|way| way == leg.way));
         for text in filters {
             let (channel, filter) = split_filter(text);
-            expression::check(Some(filter).filter(|filter| !filter.trim().is_empty()))?;
+            expression::check_definition(Some(filter).filter(|filter| !filter.trim().is_empty()))?;
             let end = if channel.is_none() && names_some { named } else { legs.len() };
             add_filter(&mut legs[..end], (way, channel.as_ref()), filter, text)?;
         }

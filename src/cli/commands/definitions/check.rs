@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use aqueduct_pure::filter::check_unless_stored;
+
 use super::delta;
 use super::model::{Cluster, Definition, Key, Kind, Scope, Settings};
 use super::parse::File;
@@ -23,6 +25,7 @@ pub fn plan(file: &File, cluster: &Cluster, plan: &Plan, dry_run: bool) -> Resul
     for change in &plan.changes {
         (if only_looks { Ok(()) } else { rights(cluster, change) })
             .and_then(|()| possible(cluster, change))
+            .and_then(|()| filters(change))
             .and_then(|()| protection(cluster, plan, change))
             .map_err(|refusal| file.refusal(&change.key, refusal))?;
     }
@@ -126,6 +129,22 @@ fn possible(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
                 "keep it in the file, or use another operator's token",
             ))
         }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a filter with a mistake, unless the cluster has it already.
+fn filters(change: &Change) -> Result<(), Rejection> {
+    match (&change.old, &change.new) {
+        (old, Some(Definition::Settings(new))) => {
+            let old = old.as_ref().and_then(Definition::settings);
+            check_unless_stored(&new.types, old.and_then(|old| old.types.filter()))
+        }
+        (old, Some(Definition::Bridge(new))) => new.legs.iter().try_for_each(|leg| {
+            let legs = if let Some(Definition::Bridge(old)) = old { &old.legs[..] } else { &[] };
+            let stored = legs.iter().find(|old| (old.way, old.source()) == (leg.way, leg.source()));
+            check_unless_stored(&leg.types, stored.and_then(|old| old.types.filter()))
+        }),
         _ => Ok(()),
     }
 }

@@ -78,7 +78,8 @@ impl Order {
 fn defer_protection(job: &mut Job) -> Option<Job> {
     let Some(Request::CreateChannel { name, qos }) = job.requests.first_mut() else { return None };
     let wish = [qos.remove_entry(QosKey::LOSS_PROTECTION.definition().name)?].into();
-    let request = Request::SetQos { target: Target::Channel { channel: name.clone() }, wish };
+    let request =
+        Request::SetQos { target: Target::Channel { channel: name.clone() }, wish, accepted: None };
     Some(Job { change: job.change, requests: vec![request] })
 }
 
@@ -164,8 +165,10 @@ fn raised_quotas(changes: &[Change]) -> Stage {
         spec.max_schedules = higher(old.max_schedules, new.max_schedules);
         spec.max_events_per_s = higher(old.max_events_per_s, new.max_events_per_s);
         let name = change.key.name.clone();
-        (spec != *old)
-            .then(|| Job { change: index, requests: vec![Request::SetQuota { name, spec }] })
+        (spec != *old).then(|| Job {
+            change: index,
+            requests: vec![Request::SetQuota { name, spec, accepted: None }],
+        })
     });
     raised.collect()
 }
@@ -185,6 +188,7 @@ fn one_by_one(changes: &[Change], step: Vec<Job>) -> Vec<Stage> {
             let Request::SetQos {
                 target: target @ (Target::Proxy { .. } | Target::Admin { .. }),
                 wish,
+                ..
             } = &request
             else {
                 others.push(request);
@@ -196,9 +200,11 @@ fn one_by_one(changes: &[Change], step: Vec<Job>) -> Vec<Stage> {
             };
             let (unset, set): (QosSpec, QosSpec) = wish.clone().into_iter().partition(is_unset);
             let of = |wish: QosSpec| {
-                Vec::from_iter(
-                    (!wish.is_empty()).then(|| Request::SetQos { target: target.clone(), wish }),
-                )
+                Vec::from_iter((!wish.is_empty()).then(|| Request::SetQos {
+                    target: target.clone(),
+                    wish,
+                    accepted: None,
+                }))
             };
             let is_proxy = u8::from(matches!(target, Target::Proxy { .. }));
             add((0, 1 - is_proxy), change, of(set));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use aqueduct_client::unstable::QosEntry;
-use aqueduct_pure::filter::Filter;
+use aqueduct_pure::filter::check_storable;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use toml::de::{DeTable, DeValue};
 
@@ -256,14 +256,10 @@ impl File {
         Ok(legs)
     }
 
-    fn subscription(&mut self, types: Entry<'_>, filter: Entry<'_>) -> Result<Subscription, Fault> {
+    fn subscription(&self, types: Entry<'_>, filter: Entry<'_>) -> Result<Subscription, Fault> {
         let types = Subscription::from_iter(types.list(TypePattern::from_str)?);
         let Some(text) = filter.text()? else { return Ok(types) };
-        let parsed =
-            Filter::from_str(&text).map_err(|why| filter.fault(&why.to_string(), why.hint()))?;
-        for warning in parsed.warnings() {
-            self.warnings.push(filter.fault(&warning.to_string(), warning.hint()));
-        }
+        check_storable(&text).map_err(|why| filter.fault(&why.to_string(), why.hint()))?;
         Ok(types.with_filter(Some(&text)))
     }
 

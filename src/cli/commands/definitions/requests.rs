@@ -29,7 +29,9 @@ pub fn of(change: &Change, secrets: &Secrets) -> Vec<Request> {
         (_, Definition::Schedule(new)) => {
             Request::SetSchedule { channel: key.channel().clone(), name, spec: new.spec.clone() }
         }
-        (_, Definition::Quota(spec)) => Request::SetQuota { name, spec: spec.clone() },
+        (_, Definition::Quota(spec)) => {
+            Request::SetQuota { name, spec: spec.clone(), accepted: None }
+        }
         (Some(Definition::User(_)), Definition::User(new)) => {
             Request::ChangeUser { name, change: delta::user(new) }
         }
@@ -37,7 +39,7 @@ pub fn of(change: &Change, secrets: &Secrets) -> Vec<Request> {
             Request::AddUser { name, rights: rights.clone(), token: secrets.digests[key] }
         }
         (Some(Definition::Bridge(old)), Definition::Bridge(new)) => {
-            Request::UpdateBridge { name, update: delta::bridge(old, new) }
+            Request::UpdateBridge { name, update: delta::bridge(old, new), accepted: None }
         }
         (_, Definition::Bridge(new)) => {
             let token = secrets.of_bridges.get(key).cloned().unwrap_or_default();
@@ -70,18 +72,22 @@ fn creation(key: &Key, new: &Settings, secrets: &Secrets) -> Request {
 fn update(key: &Key, old: &Settings, new: &Settings) -> Vec<Request> {
     let mut requests = Vec::new();
     if old.qos != new.qos {
-        requests
-            .push(Request::SetQos { target: key.target(), wish: delta::qos(&old.qos, &new.qos) });
+        requests.push(Request::SetQos {
+            target: key.target(),
+            wish: delta::qos(&old.qos, &new.qos),
+            accepted: None,
+        });
     }
     let add = delta::patterns(&new.types, &old.types);
     let remove = delta::patterns(&old.types, &new.types);
     if !add.is_empty() || !remove.is_empty() {
-        requests.push(Request::Subscribe { target: key.target(), add, remove });
+        requests.push(Request::Subscribe { target: key.target(), add, remove, accepted: None });
     }
     if old.types.filter() != new.types.filter() {
         requests.push(Request::SetFilter {
             target: key.target(),
             filter: new.types.filter().map(String::from),
+            accepted: None,
         });
     }
     requests.extend(labels(key, old, new));

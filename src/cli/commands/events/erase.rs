@@ -21,7 +21,7 @@ pub async fn run(common: &Common, flags: &EventsErase) -> Result<(), Failure> {
         (false, false) => ErasureMode::Direct,
     };
     let admin = connect::admin(common)?;
-    let action = actions::erase_events(&admin, channel, &erasure, mode).await?;
+    let action = actions::erase_events(&admin, channel, &erasure, (mode, flags.if_any)).await?;
     // The result of its dry run says more than a forecast.
     let review = Review { common, yes: flags.yes, dry_run: false };
     let Some(answer) = review.run(action).await? else { return Ok(()) };

@@ -18,9 +18,8 @@ use crate::wire::admin::EventQuery;
 /// Runs `filter test`.
 pub async fn run(common: &Common, flags: &FilterTest) -> Result<(), Failure> {
     let filter = Filter::parse_unchecked(&flags.expression)?;
-    match flags.expression.parse::<Filter>() {
-        Ok(checked) => checked.warnings().iter().for_each(|warning| expression::warn("", warning)),
-        Err(refusal) => expression::warn("a cluster would refuse this filter: ", &refusal),
+    if let Err(refusal) = flags.expression.parse::<Filter>() {
+        expression::warn("a cluster would refuse this filter: ", &refusal);
     }
     let mut tester = Tester { filter, format: common.output, tested: 0, passed: 0, failed: 0 };
     match &flags.channel {

@@ -116,6 +116,11 @@ impl ChannelFilters {
         self.members.get(&owner).is_some_and(|member| member.retry.is_some())
     }
 
+    /// See [`Selector::lacking_name`].
+    pub fn lacking_name(&self, owner: Owner) -> Option<&str> {
+        self.members.get(&owner)?.selector.lacking_name()
+    }
+
     /// Takes the owner's results since the last call, with its watermark.
     pub fn take(&mut self, owner: Owner) -> Option<(Seq, Matches)> {
         let watermark = self.watermark(owner)?;

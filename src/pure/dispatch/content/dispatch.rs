@@ -117,6 +117,13 @@ impl Dispatcher {
         all.filter(|(_, errors)| errors.count > 0).map(|(id, e)| (id, e.clone())).collect()
     }
 
+    /// A name that the proxy's filter needs, and has not found in the many events that it has judged in this
+    /// tenure. Whoever has set `on_filter_error` expects that.
+    pub(crate) fn lacking_name(&self, view: &impl StateView, proxy: ProxyId) -> Option<&str> {
+        let filters = &self.indexes.get(&view.proxy(proxy)?.channel)?.filters;
+        filters.lacking_name(Owner::Proxy(proxy)).filter(|_| !view.chooses_on_filter_error(proxy))
+    }
+
     /// Like [`Dispatcher::pull`]. The request does not end empty before its page is loaded and a
     /// filter has evaluated the events accepted so far, for up to [`limits::FILTER_PULL_WAIT_MS`].
     pub fn pull_evaluated(
@@ -188,7 +195,8 @@ impl Dispatcher {
                 queue.stopped(view, index.ended());
             }
             if let (Some(defined), Some(index)) = (defined, self.indexes.get_mut(&channel)) {
-                let selector = Selector::new(view.interest(id), defined.on_error);
+                let selector =
+                    Selector::of_proxy(view.interest(id), defined.on_error, defined.keeps_unknown);
                 index.filters.insert(Owner::Proxy(id), selector, watermark);
             }
         }

@@ -116,7 +116,11 @@ impl Facts {
         let unattended_ms = oldest_due_ms.min(self.since_work_ms);
         if self.longest_silent_ms > RECENT_MS.max(self.ack_wait_ms) {
             ProxyCondition::Stuck
-        } else if failed_last || all_failed || self.most_failures >= REPEATED_FAILURES {
+        } else if failed_last
+            || all_failed
+            || self.most_failures >= REPEATED_FAILURES
+            || self.activity.filter_lacks_name
+        {
             ProxyCondition::Failing
         } else if self.lacks_demand && running == 0 && unattended_ms > RECENT_MS {
             ProxyCondition::Abandoned
@@ -181,6 +185,7 @@ impl Dispatcher {
         facts.activity.waiting = facts.due.saturating_sub(running + retrying);
         facts.activity.workers = workers.len() as u64;
         facts.activity.longest_running_ms = now.millis_since(earliest);
+        facts.activity.filter_lacks_name = self.lacking_name(view, proxy).is_some();
         facts.activity.condition = facts.condition();
         Some(facts.activity)
     }

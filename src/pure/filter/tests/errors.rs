@@ -98,7 +98,7 @@ fn a_valid_expression_that_cannot_work_as_meant_is_refused() {
 }
 
 #[test]
-fn expressions_that_resemble_mistakes_are_taken_without_a_warning() {
+fn expressions_that_resemble_mistakes_are_taken() {
     let table = r#"
         region = "eu" AND "eu" = region AND "eu" IN (a, b)
         ttl - hop > 0 AND hop-1 > 0 AND data.a-data.b > 0
@@ -106,42 +106,35 @@ fn expressions_that_resemble_mistakes_are_taken_without_a_warning() {
         a AND b OR c
         a OR (b AND c)
         (n % 2) IN (0) AND n > '5'
+        (a OR b) AND c
+        partitionkey = 'a' AND fields['key'] = 'b' AND data.key = 'c'
         urgent
         urgent OR TRUE OR 'false'
         note LIKE '%*%' AND note IN ('*') AND CONCAT(a, '*') LIKE 'b'
     "#;
     for row in rows(table) {
-        assert_eq!(row[0].parse::<Filter>().expect(row[0]).warnings(), []);
+        row[0].parse::<Filter>().expect(row[0]);
     }
 }
 
 #[test]
-fn an_order_that_differs_from_sql_is_a_warning() {
-    let filter: Filter = "a OR b AND c".parse().unwrap();
-    assert!(filter.warnings()[0].to_string().contains("(a OR b) AND c"));
-}
-
-#[test]
-fn a_bare_key_is_a_warning_that_points_to_partitionkey() {
-    let warnings = |text: &str| text.parse::<Filter>().unwrap().warnings().to_vec();
-    assert!(warnings("key = 'c-17'")[0].hint().contains("partitionkey"));
-    assert_eq!(warnings("partitionkey = 'a' AND fields['key'] = 'b' AND data.key = 'c'"), []);
-}
-
-#[test]
-fn a_list_in_parentheses_is_a_warning() {
-    let filter: Filter = "'vip' IN (data.tags)".parse().unwrap();
-    assert!(filter.warnings()[0].hint().ends_with("'vip' IN data.tags"));
-}
-
-#[test]
-fn a_star_in_a_pattern_is_a_warning() {
-    for expression in ["type LIKE 'shop.*'", "(type NOT LIKE 'shop.*') AND a"] {
-        let filter: Filter = expression.parse().unwrap();
-        let [warning] = filter.warnings() else { panic!("{expression}") };
-        assert_eq!(marked(warning), "'shop.*'");
-        assert!(warning.hint().ends_with("'shop.%'"), "{}", warning.hint());
+fn a_mistake_that_a_cluster_may_have_stored_is_refused_unless_it_is_repeated() {
+    let table = r#"
+        a OR b AND c → a OR b AND c → parentheses
+        a XOR b AND c → a XOR b AND c → parentheses
+        key = 'c-17' → key → partitionkey
+        'vip' IN (data.tags) → 'vip' IN (data.tags) → 'vip' IN data.tags
+        type LIKE 'shop.*' → 'shop.*' → 'shop.%'
+        (type NOT LIKE 'shop.*') AND a → 'shop.*' → 'shop.%'
+    "#;
+    check_errors(table, true);
+    for row in rows(table) {
+        assert_eq!(check_storable(row[0]), Ok(()));
+        let asked = Subscription::default().with_filter(Some(&row[0].replace(' ', "  ")));
+        let accepts = |stored| check_unless_stored(&asked, stored).is_ok();
+        assert_eq!([Some(row[0]), Some("a"), None].map(accepts), [true, false, false]);
     }
+    assert_eq!(marked(&check_storable("key = 1 AND a = NULL").unwrap_err()), "NULL");
 }
 
 #[test]

@@ -11,7 +11,6 @@ fn plain_expressions_follow_the_specification() {
         TRUE OR TRUE AND FALSE → false
         FALSE AND TRUE OR TRUE
         TRUE XOR TRUE XOR TRUE
-        missing OR TRUE → missingAttribute
         10 - 2 - 3 → 5
         4 -1 → 3
         +5 → 5
@@ -171,6 +170,30 @@ fn bare_data_is_the_body() {
         let results = ["data", "EXISTS data", "data.a"].map(|e| result(e, &event(&[], body)));
         assert_eq!(results, [value, exists, "missingAttribute"]);
     }
+}
+
+#[test]
+fn a_missing_value_is_unknown_as_in_sql() {
+    let table = "
+        none = 1 OR TRUE
+        TRUE OR none = 1
+        none = 1 OR FALSE → missingAttribute
+        FALSE OR none = 1 → missingAttribute
+        none = 1 AND FALSE → false
+        none = 1 AND TRUE → missingAttribute
+        none = 1 XOR TRUE → missingAttribute
+        none = 1 AND TRUE OR TRUE
+        NOT (none = 1) → missingAttribute
+        NOT (none = 1 AND FALSE)
+        LENGTH(none) + 1 > 0 OR TRUE
+        1 IN (none, 1)
+        1 NOT IN (none, 2) → missingAttribute
+        none = 1 OR 1 / 0 = 1 → math
+        1 / 0 = 1 OR TRUE → math
+        TRUE AND none = 1 AND 1 / 0 = 1 → missingAttribute
+        NOT (none = 1 AND 1 / 0 = 1) → math
+    ";
+    check_results(&event(&[], ""), table);
 }
 
 #[test]

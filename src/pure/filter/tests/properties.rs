@@ -150,16 +150,16 @@ fn any_text_is_refused_in_words_or_evaluates_and_explains_alike() {
             event(&[("a", text("12.5")), ("b", types::Value::Int(i64::MIN))], random_json(rng, 2));
         let origin = origin();
         let subject = Subject::new(&event, &origin, 1);
-        let errors = match Filter::parse_unchecked(&String::from_iter(chars)) {
+        let error = match Filter::parse_unchecked(&String::from_iter(chars)) {
             Ok(filter) => {
                 let (evaluation, mismatch) = (filter.evaluate(&subject), filter.explain(&subject));
                 assert_eq!(evaluation.passes(), mismatch.is_none(), "{filter}");
                 assert_eq!(evaluation.error, mismatch.and_then(|m| m.error), "{filter}");
-                filter.warnings().to_vec()
+                filter.to_string().parse::<Filter>().err()
             }
-            Err(error) => vec![error],
+            Err(error) => Some(error),
         };
-        for error in errors {
+        if let Some(error) = error {
             let words = format!("{error}{}{}", error.hint(), error.pointer().replacen('\n', "", 1));
             assert!(!error.hint().is_empty() && !words.contains(char::is_control), "{words}");
         }

@@ -38,7 +38,7 @@ fn random_selectors(rng: &mut Rng) -> Vec<Arc<Selector>> {
             own: subscription(pick(rng, &patterns), Some(&*own).filter(|_| rng.u8(..10) > 0)),
         };
         let policies = [OnFilterError::Skip, OnFilterError::Deliver, OnFilterError::DeadLetter];
-        Arc::new(Selector::new(interest, pick(rng, &policies)))
+        Arc::new(Selector::of_proxy(interest, pick(rng, &policies), rng.bool()))
     };
     (0..12).map(random_selector).collect()
 }
@@ -164,4 +164,37 @@ fn an_error_says_whose_filter_failed() {
     let found = set.evaluate(&EVERYONE, &origin(), &[(4, event(&[], "text"))]);
     let error = found[0].1.latest_error.as_ref().unwrap();
     assert_eq!(error.message, "no data.a: the body is not JSON (in the admin's filter)");
+}
+
+#[test]
+fn an_unknown_result_is_an_error_only_for_a_proxy_that_keeps_such_events() {
+    let events = [(1, event(&[], "{}")), (2, event(&[], r#"{"n": "x"}"#))];
+    for (keeps_unknown, letters) in [(false, vec![2]), (true, vec![1, 2])] {
+        let own = subscription(None, Some("data.n > 1"));
+        let interest = Interest { own, ..Interest::default() };
+        let selector = Selector::of_proxy(interest, OnFilterError::DeadLetter, keeps_unknown);
+        let found = SelectorSet::new(vec![selector.into()]).evaluate(&EVERYONE, &origin(), &events);
+        let Matches { dead_letters, errors, .. } = &found[0].1;
+        assert_eq!(Vec::from_iter(dead_letters.iter().map(|(seq, _)| *seq)), letters);
+        assert_eq!(errors.count(), letters.len() as u64);
+    }
+}
+
+#[test]
+fn a_name_is_lacking_after_many_events_without_it_until_one_has_it() {
+    let filters = ["c = 1", "c = 2", "n = 1 OR data.totl > 5", "EXISTS x AND x > 1"];
+    let selectors = filters.map(|filter| {
+        let interest = Interest { own: subscription(None, Some(filter)), ..Interest::default() };
+        Arc::new(Selector::of_proxy(interest, OnFilterError::DeadLetter, false))
+    });
+    let set = SelectorSet::new(selectors.to_vec());
+    let lacking = |count: u64, field: &str| {
+        let events = Vec::from_iter((0..count).map(|seq| (seq, event(&[(field, Int(7))], ""))));
+        set.evaluate(&EVERYONE, &origin(), &events);
+        selectors.each_ref().map(|selector| selector.lacking_name())
+    };
+    assert_eq!(lacking(types::limits::FILTER_NAME_EVENTS_MIN - 1, "n"), [None; 4]);
+    assert_eq!(lacking(1, "n"), [Some("c"), Some("c"), Some("data.totl"), None]);
+    // The index evaluates neither of the first two for this event.
+    assert_eq!(lacking(1, "c"), [None, None, Some("data.totl"), None]);
 }

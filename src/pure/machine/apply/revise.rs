@@ -116,7 +116,8 @@ fn inherit(proxy: &mut Arc<Proxy>, channel: &Channel) {
         (proxy.service, proxy.delivery_suspended) = (service, delivery_suspended);
     }
     let on_error = OnFilterError::resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
-    if let Some(selection) = proxy.changed_selection(admin.types, on_error) {
+    let is_chosen = channel.chooses_on_filter_error(&proxy.admin, &proxy.qos);
+    if let Some(selection) = proxy.changed_selection(admin.types, on_error, is_chosen) {
         Arc::make_mut(proxy).selection = selection;
     }
 }

@@ -221,8 +221,10 @@ impl Consumer<'_> {
             OnFilterError::DeadLetter => 1,
             _ => 2,
         };
+        let keeps_less = strictness(new.on_error) > strictness(old.on_error)
+            || (old.keeps_unknown && !new.keeps_unknown);
         filters.iter().any(|filter| filter.is_some() && !known.contains(filter))
-            || (new.interest.has_filter() && strictness(new.on_error) > strictness(old.on_error))
+            || (new.interest.has_filter() && keeps_less)
     }
 
     /// The retained events whose type it no longer wants.

@@ -7,8 +7,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Proxy;
+use crate::machine::Channel;
 use crate::machine::state_hash::{self, HashKind};
-use crate::types::{FilterErrors, Interest, OnFilterError, ProxyId, Seq, Subscription};
+use crate::types::{
+    FilterErrors, Interest, Name, OnFilterError, ProxyId, Qos, QosKey, Seq, Side, Subscription,
+};
 
 /// The state of the filters of a proxy and its admin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +23,8 @@ pub struct ContentFilter {
     pub watermark: Seq,
     /// What becomes of an event whose evaluation fails.
     pub on_error: OnFilterError,
+    /// Whether that also holds for an event whose result is unknown.
+    pub keeps_unknown: bool,
 }
 
 /// Everything that decides which events a proxy gets, with inherited values.
@@ -27,6 +32,7 @@ pub struct ContentFilter {
 pub struct Selection {
     pub interest: Interest,
     pub on_error: OnFilterError,
+    pub keeps_unknown: bool,
 }
 
 /// The progress of evaluation under one filter revision.
@@ -65,11 +71,21 @@ impl Marks {
     }
 }
 
+impl Channel {
+    /// Whether somebody has set `on_filter_error` in `own`, for this consumer admin, or for the channel.
+    pub fn chooses_on_filter_error(&self, admin: &Name, own: &Qos) -> bool {
+        let is_set = |qos: &Qos| qos.value(QosKey::ON_FILTER_ERROR).is_some();
+        let of_admin = self.admins().written(Side::Consumer, admin);
+        is_set(own) || is_set(self.qos()) || of_admin.is_some_and(|admin| is_set(&admin.qos))
+    }
+}
+
 impl Proxy {
     /// The state of its filters; `None` if neither it nor its admin has one.
     pub fn content_filter(&self) -> Option<ContentFilter> {
         let Marks { revision, watermark, .. } = self.filter.marks?;
-        Some(ContentFilter { revision, watermark, on_error: self.on_filter_error() })
+        let Selection { on_error, keeps_unknown, .. } = *self.selection;
+        Some(ContentFilter { revision, watermark, on_error, keeps_unknown })
     }
 
     /// The failed evaluations of all filters that it has had.
@@ -82,18 +98,26 @@ impl Proxy {
         self.selection.on_error
     }
 
+    /// Whether somebody has set `on_filter_error` to keep events. It then also applies to unknown results.
+    pub fn keeps_unknown(&self) -> bool {
+        self.selection.keeps_unknown
+    }
+
     /// Its selection under these inherited values, if that differs from the one that it has.
     pub(in crate::machine) fn changed_selection(
         &self,
         admin: Subscription,
         on_error: OnFilterError,
+        is_chosen: bool,
     ) -> Option<Arc<Selection>> {
+        let keeps_unknown = is_chosen && on_error != OnFilterError::Skip;
         let known = &self.selection;
         let is_same = known.on_error == on_error
+            && known.keeps_unknown == keeps_unknown
             && known.interest.own == self.types
             && known.interest.admin == admin;
         let interest = || Interest { own: self.types.clone(), admin };
-        (!is_same).then(|| Arc::new(Selection { interest: interest(), on_error }))
+        (!is_same).then(|| Arc::new(Selection { interest: interest(), on_error, keeps_unknown }))
     }
 
     /// Starts a filter revision, under which every unsettled event is evaluated again. It is named

@@ -39,6 +39,21 @@ impl FromRequestParts<Api> for Caller {
     }
 }
 
+/// The caller of a route that can lose events as a side effect, and whether its query accepts that.
+pub struct ConsentingCaller(pub Caller, pub bool);
+
+impl FromRequestParts<Api> for ConsentingCaller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        api: &Api,
+    ) -> Result<ConsentingCaller, ApiError> {
+        let caller = Caller::admit(parts, token::bearer(parts), api).await?;
+        Ok(ConsentingCaller(caller, query::accepts_losses(&parts.uri)?))
+    }
+}
+
 /// The caller of a route that changes nothing, whatever its method. It may send any query.
 pub struct ReadingCaller(pub Caller);
 

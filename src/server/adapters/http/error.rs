@@ -142,6 +142,7 @@ impl From<Rejection> for ApiError {
         let (status, code) = match cause.as_deref() {
             Some(Cause::IndexBuilding { .. }) => (StatusCode::SERVICE_UNAVAILABLE, code.as_str()),
             Some(Cause::IdConflict { .. }) => (StatusCode::CONFLICT, "id_conflict"),
+            Some(Cause::NeedsConsent) => (StatusCode::CONFLICT, code.as_str()),
             _ => (status_of(code), code.as_str()),
         };
         ApiError { cause, ..ApiError::new(status, code, message).hint(hint) }

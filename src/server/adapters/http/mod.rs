@@ -66,7 +66,7 @@ use tower_service::Service;
 use utoipa_axum::router::OpenApiRouter;
 
 use self::accounts::Accounts;
-use self::caller::{Caller, EventsCaller, ReadingCaller};
+use self::caller::{Caller, ConsentingCaller, EventsCaller, ReadingCaller};
 pub use self::cors::{AllowedOrigins, share_with};
 pub use self::error::ApiError;
 pub(crate) use self::long_answer::in_pieces;

@@ -1,7 +1,7 @@
 //! The parameters of a request's query.
 //!
-//! A route that changes or consumes something refuses every parameter, because a filter or a `dry_run`
-//! that is ignored does harm. The others ignore unknown ones, because senders and caches add their own.
+//! A route that changes or consumes something refuses every parameter but its `accept_losses`, because a filter
+//! or a `dry_run` that is ignored does harm. The others ignore unknown ones, because senders and caches add their own.
 
 use axum::http::Uri;
 use percent_encoding::percent_decode_str;
@@ -52,6 +52,14 @@ impl Parameter<'_> {
         Warning::new(message, format!("this route takes {known}"))
     }
 
+    fn not_taken(&self) -> ApiError {
+        let message = format!("this route does not take the parameter {}", self.quoted());
+        ApiError::malformed(message).hint(
+            "nothing was done. Leave the query out: options go in a JSON body, and /v1/openapi.json \
+             lists those of each route",
+        )
+    }
+
     fn quoted(&self) -> String {
         format!("'{:.QUOTED_MAX$}'", self.name)
     }
@@ -59,12 +67,22 @@ impl Parameter<'_> {
 
 /// Refuses the first parameter, if there is one.
 pub fn refuse_any(uri: &Uri) -> Result<(), ApiError> {
-    let Some(parameter) = parameters(uri).next() else { return Ok(()) };
-    let message = format!("this route does not take the parameter {}", parameter.quoted());
-    Err(ApiError::malformed(message).hint(
-        "nothing was done. Leave the query out: options go in a JSON body, and /v1/openapi.json \
-         lists those of each route",
-    ))
+    parameters(uri).next().map_or(Ok(()), |parameter| Err(parameter.not_taken()))
+}
+
+/// Whether the query has `accept_losses=true`. It may have no other parameter.
+pub fn accepts_losses(uri: &Uri) -> Result<bool, ApiError> {
+    let mut accepts = None;
+    for parameter in parameters(uri) {
+        if parameter.name != "accept_losses" {
+            return Err(parameter.not_taken());
+        }
+        let value = parameter.value()?.parse::<bool>();
+        if accepts.replace(value.map_err(|_| parameter.invalid("write true or false"))?).is_some() {
+            return Err(parameter.invalid("it appears twice"));
+        }
+    }
+    Ok(accepts == Some(true))
 }
 
 /// A path as an error shows it. One with `&` in place of `?` may hold a token.

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::core::filter::{Filter, ParseError};
+use crate::core::filter::ParseError;
 use crate::support::qos_warnings;
 use crate::types::{ForecastWarning, QosKey};
 use crate::wire::admin::QosSpec;
@@ -40,19 +40,6 @@ impl From<&ParseError> for Warning {
 pub struct Warnings(Vec<Warning>);
 
 impl Warnings {
-    /// The warnings about a filter. One that does not parse has none, because it is refused.
-    pub fn of_filter(filter: Option<&str>) -> Warnings {
-        let mut warnings = Warnings::default();
-        warnings.check_filter(filter);
-        warnings
-    }
-
-    pub fn check_filter(&mut self, filter: Option<&str>) {
-        if let Some(Ok(filter)) = filter.map(str::parse::<Filter>) {
-            filter.warnings().iter().for_each(|warning| self.add(warning.into()));
-        }
-    }
-
     /// Checks the units of properties, as the request has written them. Its numbers are milliseconds.
     pub fn check_units(&mut self, spec: &QosSpec) {
         self.add_all(qos_warnings::of_values(spec));

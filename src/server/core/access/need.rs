@@ -156,10 +156,10 @@ aqueduct_client::admin_operations!(needs);
 pub(super) fn dead_letter_route(request: &Request) -> Option<(Need<'_>, Name)> {
     const KEY: QosKey = QosKey::DEAD_LETTER_CHANNEL;
     let (source, qos) = match request {
-        Request::SetQos { target: Target::Proxy { channel, proxy }, wish: qos } => {
+        Request::SetQos { target: Target::Proxy { channel, proxy }, wish: qos, .. } => {
             (Need::Consume(channel, proxy), qos)
         }
-        Request::SetQos { target, wish: qos } => (consume(target.channel()), qos),
+        Request::SetQos { target, wish: qos, .. } => (consume(target.channel()), qos),
         Request::CreateProxy { channel, wish: spec }
         | Request::CreateWebhook { channel, wish: spec, .. } => {
             (Need::Consume(channel, &spec.name), &spec.qos)

@@ -100,7 +100,11 @@ impl Principal {
             _ => {}
         }
         if let AdminServiceRequest::ValidateQos { target, wish } = request {
-            let change = AdminServiceRequest::SetQos { target: target.clone(), wish: wish.clone() };
+            let change = AdminServiceRequest::SetQos {
+                target: target.clone(),
+                wish: wish.clone(),
+                accepted: None,
+            };
             return dead_letter_route(&change)
                 .map_or(Ok(()), |(_, to)| self.decide(Need::View(&to)));
         }

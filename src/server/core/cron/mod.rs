@@ -190,7 +190,7 @@ impl Destination {
         let event = event.encode().map_err(invalid_event)?;
         if let Some((text, origin)) = &self.filter
             && let Some(mismatch) =
-                text.parse::<Filter>()?.explain(&Subject::new(&event, origin, 0))
+                Filter::parse_unchecked(text)?.explain(&Subject::new(&event, origin, 0))
         {
             let message = "the event does not pass the filter of supplier admin 'default'";
             return Err(Rejection::new(Code::BadRequest, message)

@@ -10,7 +10,8 @@ use crate::core::dispatch::{Attachment, Mode};
 use crate::core::filter;
 use crate::core::machine::{Command, Reply, is_of_bridge};
 use crate::types::{
-    ChannelId, Code, ConsumerIdentity, MemberCluster, ProxyId, Rejection, Start, limits,
+    ChannelId, Code, ConsumerIdentity, MemberCluster, ProxyId, Rejection, Start, Subscription,
+    limits,
 };
 use crate::wire::{
     Attach, AttachTarget, Attached, Closed, Credit, FlowMode, LeaseTerms, Moved, Nack, Pull,
@@ -25,6 +26,22 @@ pub(super) struct Consumer {
     attached: bool,
     pulls: bool,
     _permit: Option<SubscriberPermit>,
+}
+
+/// Refuses a filter with a mistake, unless it is already in use.
+fn check_filter(attach: &Attach, view: &impl View) -> Result<(), Rejection> {
+    let in_use =
+        |types: &Subscription| Ok(types.filter().map_or(Ok(()), filter::check_storable)?);
+    match &attach.target {
+        AttachTarget::Volatile { types, resume_after: Some(_), .. } => in_use(types),
+        AttachTarget::Volatile { types, .. } => filter::check(types),
+        AttachTarget::Durable { name, types, .. } if is_of_bridge(name) => in_use(types),
+        AttachTarget::Durable { name, types, .. } => {
+            let stored =
+                view.channel(&attach.channel).and_then(|of| view.proxy_filter(of.id, name));
+            filter::check_unless_stored(types, stored.as_deref())
+        }
+    }
 }
 
 impl Session {
@@ -102,9 +119,7 @@ impl Session {
             let message = "a consumer cannot set dead_letter_channel when it attaches".into();
             return refuse(Code::InvalidQos, message, "set it with `proxy create` or `qos set`");
         }
-        let (AttachTarget::Volatile { types, .. } | AttachTarget::Durable { types, .. }) =
-            &attach.target;
-        filter::check(types)?;
+        check_filter(attach, view)?;
         let channel = view.channel(&attach.channel);
         let channel = channel.ok_or_else(|| unknown_channel(&attach.channel))?;
         if self.params.member.is_none()

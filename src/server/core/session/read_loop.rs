@@ -17,7 +17,7 @@ use super::protocol::{Effect, Pending, Session};
 use super::supplier_filter::Failure;
 use super::transactions::{self, Admitted};
 use crate::core::access::Principal;
-use crate::core::delivery::{Cluster, Handle, Outbox};
+use crate::core::delivery::{Cluster, Handle, NewFilter, Outbox};
 use crate::core::intake::SourceId;
 use crate::core::machine::Reply;
 use crate::support::env::{Runtime, Watch};
@@ -330,6 +330,14 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             match effect {
                 Effect::Propose { command, pending } => {
                     let replies = self.replies_in.clone();
+                    if matches!(pending, Pending::Attach { .. })
+                        && let Some(filter) =
+                            self.cluster.read(|machine| NewFilter::of(machine, &command).pop())
+                        && let Err(refusal) = filter.check(&self.cluster, &self.env).await
+                    {
+                        let _ = replies.send((pending, Err(refusal)));
+                        continue;
+                    }
                     let creation = self.session.creation_record(&pending);
                     let done = move |outcome: Result<Reply, Rejection>| {
                         if let Some(creation) = creation

@@ -103,7 +103,7 @@ impl LaneFilter {
         if let Some((_, filter)) = self.parsed.as_ref().filter(|(known, _)| *known == text) {
             return Ok(filter.clone());
         }
-        let filter = Arc::new(text.parse::<Filter>()?);
+        let filter = Arc::new(Filter::parse_unchecked(&text)?);
         self.parsed = Some((text, filter.clone()));
         Ok(filter)
     }

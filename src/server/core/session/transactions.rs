@@ -45,7 +45,7 @@ impl SupplierFilters {
     pub fn check(self) -> Result<(), TransactionRefused> {
         let admin = Name::default_admin();
         for (channel, (expression, origin)) in &self.filters {
-            let filter = expression.parse::<Filter>().map_err(Rejection::from)?;
+            let filter = Filter::parse_unchecked(expression).map_err(Rejection::from)?;
             for (i, (_, event)) in
                 self.events.iter().enumerate().filter(|(_, entry)| entry.0 == *channel)
             {

@@ -170,9 +170,10 @@ async fn one_event_is_shown_however_large_or_said_to_be_gone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_is_explained_from_publish_to_outcome() {
     use EventState::*;
-    let rig = Rig::new(&[]).await;
+    let rig = Rig::new(&[("on_filter_error", "skip")]).await;
     rig.publish([order("eu")]).await;
     rig.proxy("eu", Some("region = 'eu'")).await;
+    rig.proxy("failing", Some("region > 1")).await;
     rig.explained(("eu", None), Waiting, "no_events").await;
     rig.publish(["eu", "us", "", "eu"].map(order)).await;
 
@@ -183,12 +184,13 @@ async fn an_event_is_explained_from_publish_to_outcome() {
     let filtered = rig.explained(("eu", Some(3)), Filtered, "filter").await;
     let mismatch = filtered.details.mismatch.unwrap();
     assert_eq!((&*mismatch.part, &mismatch.values["region"]), ("region = 'eu'", &"us".into()));
-    rig.explained(("eu", Some(4)), Filtered, "filter_error").await;
+    rig.explained(("eu", Some(4)), Filtered, "filter").await;
+    rig.explained(("failing", Some(5)), Filtered, "filter_error").await;
 
     let metrics = get(&rig.ready.http, "/metrics").await;
     for line in [
-        r#"aqueduct_filter_errors_total{channel="orders",consumer="eu"} 1"#,
-        r#"_filter_latest_error_seq{channel="orders",consumer="eu",kind="missingAttribute"} 4"#,
+        r#"aqueduct_filter_errors_total{channel="orders",consumer="failing"} 3"#,
+        r#"_filter_latest_error_seq{channel="orders",consumer="failing",kind="cast"} 5"#,
         r#"aqueduct_filter_unevaluated{channel="orders",consumer="eu"}"#,
     ] {
         assert!(metrics.contains(line), "{line} is missing in:\n{metrics}");
@@ -227,7 +229,8 @@ async fn a_seek_reports_its_position_and_what_is_gone() {
         (Start::Seq(5), 5, 1, 2, false),
         (Start::New, 6, 0, 1, false),
     ] {
-        let moved = rig.admin.seek(&rig.channel, &name("p"), start).await.unwrap().value;
+        let moved =
+            rig.admin.accepting_losses().seek(&rig.channel, &name("p"), start).await.unwrap().value;
         let found = (moved.position, moved.proxy.pending, moved.proxy.skipped);
         assert_eq!((found, moved.warning.is_some()), ((position, pending, skipped), warns));
         assert_ne!(moved.before.id, moved.proxy.id);
@@ -248,7 +251,13 @@ async fn a_best_effort_channel_is_inspected_and_purged() {
     let purged = rig.admin.purge(&rig.channel, &name("p"), Some("region = 'us'")).await;
     assert_eq!(purged.map(|done| (done.value.purged, done.value.proxy.pending)).unwrap(), (1, 1));
     rig.explained(("p", Some(seqs[1])), EventState::Skipped, "skipped").await;
-    let moved = rig.admin.seek(&rig.channel, &name("p"), Start::New).await.unwrap().value;
+    let moved = rig
+        .admin
+        .accepting_losses()
+        .seek(&rig.channel, &name("p"), Start::New)
+        .await
+        .unwrap()
+        .value;
     assert_eq!((moved.position, moved.proxy.pending), (seqs[2] + 1, 0));
     rig.node.stop().await.unwrap();
 }

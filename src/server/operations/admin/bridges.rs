@@ -43,7 +43,9 @@ impl AdminContext {
         name: Name,
         mut spec: BridgeSpec,
     ) -> Result<Draft, Rejection> {
-        spec.legs.iter().try_for_each(|leg| filter::check(&leg.types))?;
+        for leg in &spec.legs {
+            self.check_leg_filter(&name, (leg.way, leg.source()), leg.types.filter())?;
+        }
         spec.tag = self.env().random();
         Ok(finished(Command::DefineBridge { name, wish: Box::new(spec) }))
     }
@@ -66,13 +68,28 @@ impl AdminContext {
         name: Name,
         update: BridgeUpdate,
     ) -> Result<Draft, Rejection> {
-        let filters = update.legs.iter().filter_map(|leg| leg.filter.as_deref());
-        for filter in filters.filter(|filter| !filter.trim().is_empty()) {
-            filter::check(&Subscription::default().with_filter(Some(filter)))?;
+        for leg in &update.legs {
+            let filter = leg.filter.as_deref().filter(|filter| !filter.trim().is_empty());
+            self.check_leg_filter(&name, (leg.way, &leg.source), filter)?;
         }
         Ok(Box::new(move |machine| {
             Ok(Command::UpdateBridge { bridge: id_of(machine, &name)?, update: Box::new(update) })
         }))
+    }
+
+    /// Refuses a filter with a mistake, unless that leg has it already.
+    fn check_leg_filter(
+        &self,
+        bridge: &Name,
+        place: (Direction, &Name),
+        filter: Option<&str>,
+    ) -> Result<(), Rejection> {
+        let stored = self.replica().read(|machine| {
+            let legs = &machine.bridge(bridge)?.spec().legs;
+            let leg = legs.iter().find(|leg| (leg.way, leg.source()) == place)?;
+            leg.types.filter().map(String::from)
+        });
+        filter::check_unless_stored(&Subscription::default().with_filter(filter), stored.as_deref())
     }
 
     /// The legs that an update is about to remove.

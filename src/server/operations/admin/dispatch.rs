@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 use super::call::Call;
 use super::context::AdminContext;
 use super::drafts::{Draft, finished};
-use super::{bridges, channels, imports, qos, quotas, users, webhooks};
+use super::{bridges, channels, filters, imports, qos, quotas, users, webhooks};
 use crate::core::access::Principal;
 use crate::core::machine::Command;
 use crate::types::Rejection;

@@ -2,6 +2,7 @@
 //! all use it, so a forecast is about the command that is later proposed.
 
 use super::context::AdminContext;
+use crate::core::delivery::NewFilter;
 use crate::core::machine::{Command, Machine, Reply};
 use crate::types::Rejection;
 
@@ -16,7 +17,12 @@ pub(super) fn finished(command: Command) -> Draft {
 impl AdminContext {
     /// Proposes the command of a draft.
     pub(super) async fn commit(&self, draft: Draft) -> Result<Reply, Rejection> {
-        let command = self.replica().read(draft)?;
+        let (filters, command) = self.replica().read(|machine| {
+            draft(machine).map(|command| (NewFilter::of(machine, &command), command))
+        })?;
+        for filter in filters {
+            filter.check(&self.events_cluster(), self.env()).await?;
+        }
         self.execute(command).await
     }
 }

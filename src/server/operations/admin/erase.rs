@@ -10,9 +10,9 @@ use super::context::AdminContext;
 use super::keys::check_key;
 use super::qos::find_channel;
 use super::rejections::unexpected_reply;
-use super::scan::{Candidates, Criteria, off_runtime};
+use super::scan::{Candidates, Criteria, count_error, off_runtime};
 use crate::core::access::{Need, Principal};
-use crate::core::filter::Subject;
+use crate::core::filter::{Filter, Names, Subject};
 use crate::core::machine::{Channel, Command, Machine, Reply, is_of_bridge};
 use crate::types::{ChannelId, Code, Direction, Name, Rejection, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{Erased, Erasure, ErasureCursor, UnreadableEvent};
@@ -154,7 +154,7 @@ impl AdminContext {
             }
             _ => return Err(Rejection::new(Code::BadRequest, "this node cannot erase by that")),
         };
-        let criteria = Criteria::of_filter(Some(filter))?;
+        let filter: Filter = filter.trim().parse()?;
         let (candidates, origin, is_own) = self.replica().read(|machine| {
             let named = find_channel(machine, name)?;
             let searched = machine.channel(channel).unwrap_or(named);
@@ -165,20 +165,32 @@ impl AdminContext {
         let read = self.scan(candidates, Criteria::default()).await?;
         result.unreadable.extend(read.unreadable);
         let mut errors = result.filter_errors.clone();
-        let (found, errors) = off_runtime(move || {
-            let mut found = SeqRanges::new();
+        let (found, errors, names) = off_runtime(move || {
+            let (mut found, names) = (SeqRanges::new(), Names::read_by(&filter));
             for event in &read.events {
                 // A dead letter is judged as its original, because a default id or sequence would name another event.
                 let original = event.dead_letter.as_ref().filter(|_| !is_own);
                 let seq = original.map_or(event.seq, |letter| letter.seq);
-                if criteria.matches(&Subject::new(&event.event, &origin, seq), seq, &mut errors) {
+                let subject = Subject::new(&event.event, &origin, seq);
+                names.search(&subject);
+                let evaluation = filter.evaluate(&subject);
+                if evaluation.passes() {
                     found.insert(event.seq);
                 }
+                // An event that lacks the value is not among those that are meant.
+                if let Some(error) = evaluation.error.filter(|error| !error.is_unknown()) {
+                    count_error(&mut errors, seq, &error);
+                }
             }
-            (found, errors)
+            (found, errors, names)
         })
         .await?;
         result.filter_errors = errors;
+        if names.searched() > 0 {
+            let unseen = Vec::from_iter(names.unseen().map(String::from));
+            let so_far = result.unseen_names.get_or_insert_with(|| unseen.clone());
+            so_far.retain(|name| unseen.contains(name));
+        }
         Ok((found, read.next))
     }
 

@@ -113,7 +113,8 @@ pub(super) fn criteria(query: &EventQuery) -> Result<Criteria, Rejection> {
 /// A proxy's subscription, and the sequence from which its filter is yet to be evaluated.
 fn subscription(machine: &Machine, proxy: &Proxy) -> (Selector, Seq) {
     let watermark = proxy.content_filter().map_or(Seq::MAX, |filter| filter.watermark);
-    (Selector::new(machine.interest(proxy), proxy.on_filter_error()), watermark)
+    let interest = machine.interest(proxy);
+    (Selector::of_proxy(interest, proxy.on_filter_error(), proxy.keeps_unknown()), watermark)
 }
 
 /// Says why the page of the single event `seq` is empty.

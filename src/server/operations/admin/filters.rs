@@ -21,30 +21,10 @@ impl AdminContext {
         target: &Target,
         expression: Option<&str>,
     ) -> Result<FilterChanged, Rejection> {
-        let draft = self.draft_filter(target.clone(), expression)?;
-        let old = self.replica().read(|machine| {
-            let found = ResolvedTarget::new(machine, target)?;
-            let admin = found.admin.as_ref().map(|(_, _, admin)| &admin.types);
-            Ok::<_, Rejection>(found.proxy.map(Proxy::types).or(admin).and_then(text))
-        })?;
+        let draft = draft_filter(target.clone(), expression);
+        let old = self.replica().read(|machine| stored_filter(machine, target))?;
         let filter = text(&Subscription::default().with_filter(expression));
         Ok(FilterChanged::new(target, old, filter, cut(self.commit(draft).await?)?))
-    }
-
-    pub(super) fn draft_filter(
-        &self,
-        target: Target,
-        expression: Option<&str>,
-    ) -> Result<Draft, Rejection> {
-        let subscription = Subscription::default().with_filter(expression);
-        filter::check(&subscription)?;
-        let filter = text(&subscription);
-        Ok(Box::new(move |machine| {
-            Ok(Command::SetFilter {
-                target: ResolvedTarget::new(machine, &target)?.target(),
-                filter,
-            })
-        }))
     }
 
     /// Reports the filters of a channel's admins and proxies.
@@ -93,6 +73,21 @@ impl AdminContext {
         });
         report
     }
+}
+
+pub(super) fn draft_filter(target: Target, expression: Option<&str>) -> Draft {
+    let asked = Subscription::default().with_filter(expression);
+    Box::new(move |machine| {
+        filter::check_unless_stored(&asked, stored_filter(machine, &target)?.as_deref())?;
+        let target = ResolvedTarget::new(machine, &target)?.target();
+        Ok(Command::SetFilter { target, filter: text(&asked) })
+    })
+}
+
+fn stored_filter(machine: &Machine, target: &Target) -> Result<Option<String>, Rejection> {
+    let found = ResolvedTarget::new(machine, target)?;
+    let admin = found.admin.as_ref().map(|(_, _, admin)| &admin.types);
+    Ok(found.proxy.map(Proxy::types).or(admin).and_then(text))
 }
 
 fn text(subscription: &Subscription) -> Option<String> {

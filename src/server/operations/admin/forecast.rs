@@ -1,5 +1,5 @@
-//! Forecasts what changes lose or stop, and refuses those that `loss_protection` forbids. The comparison
-//! itself is [`Trial`]; this adds what only the leader knows.
+//! Forecasts what changes lose or stop, and refuses those that lack consent or that `loss_protection` forbids.
+//! The comparison itself is [`Trial`]; this adds what only the leader knows.
 
 use super::context::AdminContext;
 use super::drafts::{Draft, finished};
@@ -7,8 +7,10 @@ use super::qos::find_channel;
 use super::rejections::find_proxy;
 use super::scan::Criteria;
 use crate::core::access::{Kind, Need, Principal};
+use crate::core::delivery::NewFilter;
 use crate::core::machine::{Command, Effects, Machine, Trial};
-use crate::types::{ExpectedLoss, Forecast, LossKind, Name, Rejection, Start};
+use crate::support::actions::check_consent;
+use crate::types::{ExpectedLoss, Forecast, LossKind, Name, Rejection, Right, Start};
 use crate::wire::admin::AdminServiceRequest as Request;
 
 /// One item of a forecast.
@@ -23,9 +25,40 @@ pub(super) enum Step {
 impl AdminContext {
     /// Says what the requests would lose or stop.
     pub(super) async fn forecast(&self, caller: &Principal, requests: Vec<Request>) -> Forecast {
-        let mut forecast = self.effects_of_requests(caller, requests).await.forecast;
+        match self.steps(caller, requests).await {
+            Ok(steps) => self.forecast_of_steps(caller, steps).await,
+            Err((index, rejection)) => refused(index, rejection).forecast,
+        }
+    }
+
+    /// The same for steps. It also looks for the names of new filters.
+    pub(super) async fn forecast_of_steps(
+        &self,
+        caller: &Principal,
+        steps: Vec<(usize, Step)>,
+    ) -> Forecast {
+        let (Effects { mut forecast, .. }, filters) = self.try_steps(steps).await;
         hide_other_channels(caller, &mut forecast);
+        for (index, filter) in filters {
+            // Who may only look at a channel must not learn which names its events have.
+            let channel = &filter.channel_name;
+            let may_know = caller.meets(Need::AnyOf(&[Right::Consume, Right::Manage], channel));
+            if forecast.refusal.is_none() && may_know {
+                let checked = filter.check(&self.events_cluster(), self.env()).await;
+                forecast.refusal = checked.err().map(|refusal| (index, refusal));
+            }
+        }
         forecast
+    }
+
+    /// Refuses a request that would lose events as a side effect, unless it accepts that.
+    pub(super) async fn check_consent(
+        &self,
+        caller: &Principal,
+        request: &Request,
+    ) -> Result<(), Rejection> {
+        let Some(accepted) = request.accepted_losses() else { return Ok(()) };
+        check_consent(&self.forecast(caller, vec![request.clone()]).await, accepted)
     }
 
     pub(super) async fn effects_of_requests(
@@ -33,6 +66,18 @@ impl AdminContext {
         caller: &Principal,
         requests: Vec<Request>,
     ) -> Effects {
+        match self.steps(caller, requests).await {
+            Ok(steps) => self.try_steps(steps).await.0,
+            Err((index, rejection)) => refused(index, rejection),
+        }
+    }
+
+    /// The steps of the requests, each after its index, or else the first refusal.
+    async fn steps(
+        &self,
+        caller: &Principal,
+        requests: Vec<Request>,
+    ) -> Result<Vec<(usize, Step)>, (usize, Rejection)> {
         let mut steps = Vec::new();
         for (index, request) in requests.into_iter().enumerate() {
             let start = match &request {
@@ -44,7 +89,7 @@ impl AdminContext {
             if let Some((channel, start @ Start::Time(_))) = start
                 && let Err(rejection) = self.load_start(channel, start).await
             {
-                return refused(index, rejection);
+                return Err((index, rejection));
             }
             if let Request::Events { channel, query } = request {
                 steps.push((index, Step::Read(channel, query.from)));
@@ -52,23 +97,23 @@ impl AdminContext {
             }
             if let Request::Purge { channel, proxy, filter, .. } = request {
                 if let Err(rejection) = Criteria::of_filter(filter.as_deref()) {
-                    return refused(index, rejection);
+                    return Err((index, rejection));
                 }
                 steps.push((index, Step::Purge(channel, proxy, filter.is_some())));
                 continue;
             }
             match self.draft(caller, request) {
                 Ok(draft) => steps.extend(draft.map(|draft| (index, Step::Change(draft)))),
-                Err(rejection) => return refused(index, rejection),
+                Err(rejection) => return Err((index, rejection)),
             }
         }
-        self.effects(steps).await
+        Ok(steps)
     }
 
-    /// Tries the steps, each after its index, on a copy of the state.
-    pub(super) async fn effects(&self, steps: Vec<(usize, Step)>) -> Effects {
+    /// Tries the steps, each after its index, on a copy of the state. Also returns the filters that they set.
+    async fn try_steps(&self, steps: Vec<(usize, Step)>) -> (Effects, Vec<(usize, NewFilter)>) {
         if steps.is_empty() {
-            return Effects::default();
+            return Default::default();
         }
         let turn = self.forecasts().turn().await;
         let now = self.replica().now();
@@ -76,16 +121,18 @@ impl AdminContext {
             self.read_state(|state| (state.replicated().clone(), state.transient.cloned()));
         let compare = move || {
             let mut trial = Trial::new(replicated, transient, now);
+            let mut filters = Vec::new();
             for (index, step) in steps {
-                if let Err(rejection) = try_step(&mut trial, index, step) {
-                    return refused(index, rejection);
+                match try_step(&mut trial, index, step) {
+                    Ok(new) => filters.extend(new.into_iter().map(|filter| (index, filter))),
+                    Err(rejection) => return (refused(index, rejection), Vec::new()),
                 }
             }
-            trial.finish()
+            (trial.finish(), filters)
         };
-        let mut effects = turn.run(compare).await;
+        let (mut effects, filters) = turn.run(compare).await;
         self.add_clients(&mut effects).await;
-        effects
+        (effects, filters)
     }
 
     /// Adds the clients that are attached to a removed proxy, or connected as a user that loses a right.
@@ -127,14 +174,14 @@ impl AdminContext {
         if !command.may_lose_events() || !self.replica().read(Machine::has_loss_protection) {
             return Ok(());
         }
-        let effects = self.effects(vec![(0, Step::Change(finished(command.clone())))]).await;
+        let (effects, _) = self.try_steps(vec![(0, Step::Change(finished(command.clone())))]).await;
         effects.forecast.refusal.map_or(Ok(()), |(_, rejection)| Err(rejection))
     }
 }
 
 /// Replaces the losses in channels that the caller may not see, as a shared quota causes them, by one without a
 /// name or a number.
-pub(super) fn hide_other_channels(caller: &Principal, forecast: &mut Forecast) {
+fn hide_other_channels(caller: &Principal, forecast: &mut Forecast) {
     let is_hidden = |loss: &ExpectedLoss| {
         loss.channel.as_ref().is_some_and(|channel| !caller.meets(Need::View(channel)))
     };
@@ -145,22 +192,23 @@ pub(super) fn hide_other_channels(caller: &Principal, forecast: &mut Forecast) {
     forecast.losses.push(unnamed);
 }
 
-fn try_step(trial: &mut Trial, index: usize, step: Step) -> Result<(), Rejection> {
+fn try_step(trial: &mut Trial, index: usize, step: Step) -> Result<Vec<NewFilter>, Rejection> {
     match step {
         Step::Change(draft) => {
             let command = draft(trial.machine())?;
             trial.machine().check_given_values(&command)?;
-            trial.apply(index, &command)
+            let filters = NewFilter::of(trial.machine(), &command);
+            trial.apply(index, &command).map(|()| filters)
         }
         Step::Purge(channel, proxy, has_filter) => {
             let machine = trial.machine();
             let id = find_proxy(machine, find_channel(machine, &channel)?, &proxy)?.id();
-            trial.purge(index, id, has_filter)
+            trial.purge(index, id, has_filter).map(|()| Vec::new())
         }
         Step::Read(channel, start) => {
             let id = find_channel(trial.machine(), &channel)?.id();
             trial.check_start(index, id, start, "the reader");
-            Ok(())
+            Ok(Vec::new())
         }
     }
 }

@@ -109,6 +109,10 @@ impl AdminHandler {
         let principal = self.principal()?;
         self.authorize(&principal, &request)?;
         self.admin.check_formed_for(&request)?;
+        self.admin.check_consent(&principal, &request).await.inspect_err(|refusal| {
+            let (user, what) = (principal.name(), access::summary(&request));
+            self.admin.access().log.changed(user.as_str(), &self.client.addr, &what, Some(refusal));
+        })?;
         let visibility = Visibility::of(&principal, &request);
         let mut response = match Recording::of(&self.admin, &self.client, &request) {
             Some(recording) => {

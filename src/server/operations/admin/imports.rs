@@ -13,7 +13,7 @@ use crate::core::machine::{
 };
 use crate::types::{
     ClusterId, Code, LaneId, MemberCluster, Name, ProxyId, ProxyUpdate, QosKey, Rejection, Right,
-    Subscription, advice, limits,
+    advice, limits,
 };
 use crate::wire::admin::{LegQuery, PeerLeg, PeerLegs};
 
@@ -85,8 +85,9 @@ impl AdminContext {
             import_commands(machine, principal, (&channel, &proxy), update, known_as)
         })?;
         for command in commands {
-            if let Command::SetFilter { filter, .. } = &command {
-                filter::check(&Subscription::default().with_filter(filter.as_deref()))?;
+            // The other cluster has stored this filter.
+            if let Command::SetFilter { filter: Some(text), .. } = &command {
+                filter::check_storable(text)?;
             }
             self.execute(command).await?;
         }
@@ -240,7 +241,7 @@ fn addressed(filter: Option<&str>, known_as: Option<&Name>) -> Option<String> {
     let address = format!("IS_FOR('{}')", known_as.map_or("", Name::as_str));
     let Some(own) = own else { return Some(address) };
     let both = format!("{address} AND ({own})");
-    let fits = Some(both.as_str()) == filter || both.parse::<Filter>().is_ok();
+    let fits = Some(both.as_str()) == filter || Filter::parse_unchecked(&both).is_ok();
     Some(if fits { both } else { own.into() })
 }
 

@@ -133,10 +133,11 @@ impl AdminContext {
         let level = side.admin_level();
         let qos =
             QosEntry::collect(self.settings(level, requested, &format!("{level} '{name}'"))?);
-        filter::check(&types)?;
         Ok(Box::new(move |machine| {
-            let channel = find_channel(machine, &channel)?.id();
-            Ok(Command::CreateAdmin { channel, side, name, qos, types })
+            let found = find_channel(machine, &channel)?;
+            let stored = found.admins().get(side, &name).unwrap_or_default();
+            filter::check_unless_stored(&types, stored.types.filter())?;
+            Ok(Command::CreateAdmin { channel: found.id(), side, name, qos, types })
         }))
     }
 
@@ -197,7 +198,6 @@ impl AdminContext {
     ) -> Result<Draft, Rejection> {
         let ProxySpec { name, start, admin, qos, types } = requested;
         let settings = self.settings(Level::Proxy, &qos, &format!("proxy '{name}'"))?;
-        filter::check(&types)?;
         let next_seq = self.read_state(|machines| {
             let id = machines.replicated().channel_by_name(&channel)?.id();
             machines.of(id).channel(id).map(Channel::next_seq)
@@ -210,10 +210,9 @@ impl AdminContext {
             if existing.is_none() {
                 start.check(&channel, next_seq.unwrap_or(1), now)?;
             }
-            let types = filter::with_existing_text(
-                types,
-                existing.and_then(|proxy| proxy.types().filter()),
-            );
+            let stored = existing.and_then(|proxy| proxy.types().filter());
+            filter::check_unless_stored(&types, stored)?;
+            let types = filter::with_existing_text(types, stored);
             let channel = found.id();
             let qos = QosEntry::collect(settings);
             Ok(match webhook {

@@ -150,7 +150,7 @@ impl Recording {
     fn operation(&self) -> Operation {
         self.admin
             .read_state(|state| match &self.request {
-                Request::Seek { channel, proxy, start } => {
+                Request::Seek { channel, proxy, start, .. } => {
                     let id = state.replicated().channel_by_name(channel)?.id();
                     let machine = state.of(id);
                     let channel = machine.channel(id)?;

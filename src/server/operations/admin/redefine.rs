@@ -2,7 +2,7 @@
 
 use super::context::AdminContext;
 use super::drafts::finished;
-use super::forecast::{Step, hide_other_channels};
+use super::forecast::Step;
 use crate::core::access::Principal;
 use crate::core::cron;
 use crate::core::machine::{Batch, Command, Redefinition};
@@ -29,7 +29,7 @@ impl AdminContext {
         let mut bridges = Vec::new();
         for (step, request) in requests.into_iter().enumerate() {
             match &request {
-                Request::UpdateBridge { name, update } => {
+                Request::UpdateBridge { name, update, .. } => {
                     bridges.push((step, name.clone(), self.removed_legs(name, update)?));
                 }
                 Request::SetSchedule { spec, .. } => {
@@ -49,8 +49,7 @@ impl AdminContext {
         }
         let steps =
             commands.iter().map(|(step, command)| (*step, Step::Change(finished(command.clone()))));
-        answer.forecast = self.effects(steps.collect()).await.forecast;
-        hide_other_channels(caller, &mut answer.forecast);
+        answer.forecast = self.forecast_of_steps(caller, steps.collect()).await;
         check(&answer.forecast, accepted.as_ref())?;
         if let Some(command) = joined(commands.into_iter().map(|(_, command)| command).collect())? {
             self.execute_unchecked(command).await?;

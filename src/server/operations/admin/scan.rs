@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::context::AdminContext;
 use crate::core::consensus::PageError;
 use crate::core::delivery::Cluster;
-use crate::core::filter::{Cause, Exclusion, Filter, Origin, Selector, Subject};
+use crate::core::filter::{Cause, EvalError, Exclusion, Filter, Origin, Selector, Subject};
 use crate::core::machine::{Channel, Machine, Proxy, Slot};
 use crate::types::{
     ChannelId, Code, EventType, FilterError, FilterErrors, Name, OnFilterError, Payload, Rejection,
@@ -59,13 +59,17 @@ impl Criteria {
         let Some(filter) = &self.filter else { return true };
         let evaluation = filter.evaluate(subject);
         if let Some(error) = &evaluation.error {
-            let mut message = error.to_string();
-            message.truncate(message.floor_char_boundary(limits::REASON_BYTES_MAX));
-            errors.count += 1;
-            errors.latest = Some(FilterError { seq, kind: error.kind().into(), message });
+            count_error(errors, seq, error);
         }
         evaluation.passes()
     }
+}
+
+pub(super) fn count_error(errors: &mut FilterErrors, seq: Seq, error: &EvalError) {
+    let mut message = error.to_string();
+    message.truncate(message.floor_char_boundary(limits::REASON_BYTES_MAX));
+    errors.count += 1;
+    errors.latest = Some(FilterError { seq, kind: error.kind().into(), message });
 }
 
 /// Whether `on_filter_error` delivers an event in spite of this exclusion.

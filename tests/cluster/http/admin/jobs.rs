@@ -254,7 +254,7 @@ async fn dead_letters_are_selected_limited_and_followed_to_their_replays() {
     assert_eq!(must(&cluster, "dead drop default --proxy x").await["dropped"], 2);
     let dropped = must(&cluster, "explain default 2 --proxy x").await;
     assert_eq!(dropped["proxies"][0]["replayed_as"], Value::Null);
-    must(&cluster, "qos set default max_dead_letters=1 history_events=0").await;
+    must(&cluster, "qos set default max_dead_letters=1 history_events=0 --yes").await;
     script(
         &http,
         r#"

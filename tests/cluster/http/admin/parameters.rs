@@ -44,12 +44,13 @@ async fn reading_takes_any_parameter_and_mistakes_get_warnings() {
         GET /overview?_=1 -> 200
         POST /filters/check?_=1 {"filter":"a"} -> 200
         GET /channels/default/events?limit=1 -> 200 {"warnings":[{"message":"~'limit' is ignored"}]}
-        GET /channels/default/events?filter=a+OR+b+AND+c -> 200 MIXED
-        PUT /channels/default/proxies/p {"filter":"a OR b AND c"} -> 201 MIXED
-        PUT /channels/default/proxies/p/filter {"filter":"a OR b AND c"} -> 200 MIXED
-        POST /channels/default/proxies/p/purge {"filter":"a OR b AND c"} -> 200 MIXED
-        PUT /channels/default/admins/consumer/a {"filter":"a OR b AND c"} -> 201 MIXED
-        PUT /channels/default/admins/consumer/a {"filter":"a OR b AND c"} -> 200 MIXED
+        GET /channels/default/events?filter=a+OR+b+AND+c -> 400 MIXED
+        PUT /channels/default/proxies/p {"filter":"a OR b AND c"} -> 400 MIXED
+        PUT /channels/default/proxies/p -> 201
+        PUT /channels/default/proxies/p/filter {"filter":"a OR b AND c"} -> 400 MIXED
+        POST /channels/default/proxies/p/purge {"filter":"a OR b AND c"} -> 400 MIXED
+        PUT /channels/default/admins/consumer/a {"filter":"a OR b AND c"} -> 400 MIXED
+        POST /channels/default/proxies/p/purge -> 200
         POST /channels/default/proxies/p/seek {"from":"time:1800000000"} -> 400 {"error":{"message":"~1970"}}
         POST /channels/default/proxies/p/seek {"from":"all"} -> 200 {"warnings":[{"message":"~run again"}]}
         POST /channels/default/events/batch [{"specversion":"1.0","id":"1","source":"/","type":"t","aqstartms":1800000000}] -> 400 {"error":{"message":"~1970"}}
@@ -58,7 +59,7 @@ async fn reading_takes_any_parameter_and_mistakes_get_warnings() {
         POST /channels/default/proxies/p/suspend null -> 200
         DELETE /channels/default/proxies/p {} -> 200
     "#;
-    let script = script.replace("MIXED", r#"{"warnings":[{"message":"~left to right"}]}"#);
+    let script = script.replace("MIXED", r#"{"error":{"message":"~left to right"}}"#);
     run(&Http::new(&cluster.local.http_addrs()[0]), &script).await;
 }
 

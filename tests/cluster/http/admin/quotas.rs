@@ -87,7 +87,7 @@ async fn a_quota_holds_after_a_failover() {
     must(&cluster, "quota set q --channels default --max-events-per-s 40").await;
     let acks = must(&cluster, "pub default --count 60 --size 64").await;
     assert!(acks.iter().filter_map(|ack| ack["seq"].as_u64()).eq(1..=60), "{acks:?}");
-    let set = must(&cluster, "quota set q --max-bytes 1KiB").await.remove(0);
+    let set = must(&cluster, "quota set q --max-bytes 1KiB --yes").await.remove(0);
     assert_eq!(set["max_events_per_s"], 40);
 
     cluster.replace_leader().await;

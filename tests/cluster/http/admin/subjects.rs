@@ -47,7 +47,7 @@ async fn jobs_are_unique_replaced_and_cancelled_by_subject() {
     "#,
     )
     .await;
-    must(&cluster, "qos set default on_same_subject=replace").await;
+    must(&cluster, "qos set default on_same_subject=replace --yes").await;
     for subject in ["b", "b", "c"] {
         must(&cluster, &format!("pub default later --subject {subject} --start-time +1h")).await;
     }
@@ -63,7 +63,7 @@ async fn jobs_are_unique_replaced_and_cancelled_by_subject() {
     )
     .await;
     assert_eq!(must(&cluster, "subjects cancel default a --pending").await[0]["cancelled"], 1);
-    must(&cluster, "qos set default on_same_subject=keep_latest").await;
+    must(&cluster, "qos set default on_same_subject=keep_latest --yes").await;
     script(
         &cluster,
         r#"

@@ -16,7 +16,8 @@ fn causes(name: &str, number: u64) -> Vec<Cause> {
     loop {
         // A new kind does not compile until it has an arm here.
         causes.push(match causes.last().unwrap() {
-            Cause::ClosedByOperator => Cause::QueueFull { name: name() },
+            Cause::ClosedByOperator => Cause::NeedsConsent,
+            Cause::NeedsConsent => Cause::QueueFull { name: name() },
             Cause::QueueFull { .. } => Cause::IndexBuilding { behind: number },
             Cause::IndexBuilding { .. } => Cause::IdConflict { seq: number },
             Cause::IdConflict { .. } => Cause::UnknownUser { name: name() },
@@ -56,6 +57,7 @@ fn each_cause_arrives_whatever_its_name_and_details() {
 fn the_words_of_each_cause_are_those_of_protocol_18() {
     let words = [
         (Code::ShuttingDown, "an operator closed this connection"),
+        (Code::NotAllowed, "the change needs consent: "),
         (Code::ChannelFull, "channel 'a' is full: "),
         (Code::Overloaded, "the index of keys is being built, and "),
         (Code::BadRequest, "the id belongs to event 5, which is stored and has other content"),

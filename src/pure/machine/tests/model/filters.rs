@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 use super::{Answer, Model, ProxyModel, refuse};
 use crate::machine::{FilterResults, Reply, Settle, SettlePart, Settled, Target, Unwanted};
 use crate::types::{
-    Code, FilterErrors, Interest, OnFilterError, Outcome, ProxyId, Seq, SeqRanges, Side, Start,
-    limits,
+    Code, FilterErrors, Interest, OnFilterError, Outcome, ProxyId, QosKey, Seq, SeqRanges, Side,
+    Start, limits,
 };
 
 #[derive(Debug, Clone, Default)]
 pub struct FilterModel {
     /// What selected the proxy's events after the last command.
     pub selection: Option<(Interest, OnFilterError)>,
+    /// Whether `on_filter_error` was set, and to a value that keeps events.
+    pub keeps_unknown: bool,
     /// The first event accepted under that selection.
     pub since: Seq,
     pub revision: u64,
@@ -39,8 +41,11 @@ impl Model {
                 Interest { own: proxy.types.clone(), admin },
                 OnFilterError::resolve(&levels),
             ));
-            if proxy.filter.selection != selection {
+            let chosen = levels.iter().find_map(|qos| qos.value(QosKey::ON_FILTER_ERROR));
+            let keeps_unknown = chosen.is_some() && chosen != OnFilterError::Skip.setting().1;
+            if proxy.filter.selection != selection || proxy.filter.keeps_unknown != keeps_unknown {
                 proxy.filter = FilterModel {
+                    keeps_unknown,
                     since: if proxy.filter.selection.is_some() { channel.next_seq() } else { 0 },
                     selection,
                     revision: proxy.revision,

@@ -108,7 +108,7 @@ async fn create_admin(
     let input = body.qos.unwrap_or_default();
     let qos = input.qos(side.admin_level())?;
     let wanted = subscription(body.types, body.filter.as_deref());
-    let mut warnings = Warnings::of_filter(wanted.filter());
+    let mut warnings = Warnings::default();
     warnings.check_units(&input.0);
     match repeated(|| admin.create_admin_with(&channel, side, &name, &qos, &wanted)).await {
         Err(error) if has_code(&error, Code::AdminExists) => {}

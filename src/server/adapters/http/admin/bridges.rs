@@ -9,11 +9,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{QosInput, subscription};
-use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
+use super::losses::{Consent, Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::{Admin, Reply, made, ok, split, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::warning::{Warned, Warning, Warnings};
-use crate::adapters::http::{Api, ApiError, Caller};
+use crate::adapters::http::{Api, ApiError, Caller, ConsentingCaller};
 use crate::client::AdminError;
 use crate::support::actions;
 use crate::support::reports::{DroppedEvents, bridge_warnings};
@@ -148,7 +148,6 @@ async fn add_bridge(caller: Caller, Json(body): Json<BridgeRequest>) -> Reply {
     let filters = spec.legs.iter().map(|leg| LegFilter::new(&body.name, leg)).collect();
     let mut warnings = warnings_of(&admin, &body.name).await;
     warnings.check_units(&input.0);
-    spec.legs.iter().for_each(|leg| warnings.check_filter(leg.types.filter()));
     let view = BridgeView { bridge, details: BridgeDetails::default(), filters };
     made(true, &with(&head, warnings.about(view)))
 }
@@ -219,10 +218,10 @@ struct Removal {
 }
 
 /// Change a bridge; the events that wait for it stay
-#[utoipa::path(patch, path = "/v1/bridges/{bridge}", tag = "bridges", request_body = BridgeChangeRequest,
+#[utoipa::path(patch, path = "/v1/bridges/{bridge}", tag = "bridges", params(Consent), request_body = BridgeChangeRequest,
     responses((status = 200, description = "It was changed.", body = Answer<WithLosses<Removal>>)))]
 async fn change_bridge(
-    caller: Caller,
+    ConsentingCaller(caller, consents): ConsentingCaller,
     Path(name): Path<Name>,
     Json(body): Json<BridgeChangeRequest>,
 ) -> Reply {
@@ -254,7 +253,9 @@ async fn change_bridge(
     update.standby_for = body.standby_for;
 
     let admin = caller.admin();
-    let (mut outlook, result) = Outlook::of(actions::update_bridge(&admin, &name, &update).await?);
+    let (mut outlook, result) = Outlook::of(
+        actions::update_bridge(&admin, &name, &update).await?.accepting_losses(consents),
+    );
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }
@@ -262,7 +263,6 @@ async fn change_bridge(
     let (head, updated) = split(answer);
     outlook.warnings.add_all(bridge_warnings(&admin, &name).await);
     outlook.warnings.check_units(&input.0);
-    update.legs.iter().for_each(|leg| outlook.warnings.check_filter(leg.filter.as_deref()));
     let removed = BridgeRemoved { name: name.clone(), left_at_peer: updated.left_at_peer };
     ok(&outlook.added_to(with(&head, Removal { removed, dropped })))
 }

@@ -5,9 +5,8 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{Reply, ok, warned};
+use super::{Reply, ok};
 use crate::adapters::http::extract::{Json, Path};
-use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::support::actions::{self, ErasureMode};
 use crate::types::Name;
@@ -25,6 +24,8 @@ struct EraseRequest {
     key: Option<String>,
     /// Erases the events that pass this expression, in place of those of a key.
     filter: Option<String>,
+    /// Lets the filter read a name that no event has. Otherwise that is refused, as a likely mistake.
+    if_any: Option<bool>,
     /// Changes nothing, and counts the events.
     dry_run: Option<bool>,
 }
@@ -35,13 +36,12 @@ struct EraseRequest {
 /// read, or the filter fails for one, the others are erased and the answer is an error.
 #[utoipa::path(post, path = "/v1/channels/{channel}/events/erase", tag = "events",
     request_body = EraseRequest,
-    responses((status = 200, description = "What was erased, and where copies may remain.", body = Answer<Warned<Erased>>)))]
+    responses((status = 200, description = "What was erased, and where copies may remain.", body = Answer<Erased>)))]
 async fn erase_events(
     caller: Caller,
     Path(channel): Path<Name>,
     Json(body): Json<EraseRequest>,
 ) -> Reply {
-    let warnings = Warnings::of_filter(body.filter.as_deref());
     let erasure = match (body.key, body.filter) {
         (Some(key), None) => Erasure::Key(key),
         (None, Some(filter)) => Erasure::Filter(filter),
@@ -52,7 +52,9 @@ async fn erase_events(
     };
     let mode = if body.dry_run == Some(true) { ErasureMode::DryRun } else { ErasureMode::Direct };
     let admin = caller.admin();
-    let answer = actions::erase_events(&admin, &channel, &erasure, mode).await?.result.await?;
+    let options = (mode, body.if_any == Some(true));
+    let (_, result) = actions::erase_events(&admin, &channel, &erasure, options).await?.start();
+    let answer = result.await?;
     answer.value.check()?;
-    ok(&warned(answer, warnings))
+    ok(&answer)
 }

@@ -5,12 +5,12 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::losses::{self, Outlook, WithLosses};
+use super::losses::{self, Consent, WithLosses};
 use super::target::{ADMIN, Named, PROXY, below};
 use super::{Reply, listing, ok};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::warning::Warning;
-use crate::adapters::http::{Api, Caller, ReadingCaller};
+use crate::adapters::http::{Api, Caller, ConsentingCaller, ReadingCaller};
 use crate::core::filter::Filter;
 use crate::support::actions;
 use crate::types::{Name, TypePattern};
@@ -44,21 +44,16 @@ struct FilterRequest {
 /// Replace the target's filter
 ///
 /// On the consumer side, the new filter applies to every pending event that is not in flight.
-#[utoipa::path(put, path = "/filter", tag = "filters", request_body = FilterRequest,
+#[utoipa::path(put, path = "/filter", tag = "filters", params(Consent), request_body = FilterRequest,
     responses((status = 200, description = "The change.", body = Answer<WithLosses<FilterChanged>>)))]
 async fn set_target_filter(
-    caller: Caller,
+    ConsentingCaller(caller, consents): ConsentingCaller,
     Named(target): Named,
     Json(body): Json<FilterRequest>,
 ) -> Reply {
     let admin = caller.admin();
-    let (mut outlook, result) =
-        Outlook::of(actions::set_filter(&admin, &target, &body.filter).await?);
-    outlook.warnings.check_filter(Some(&body.filter));
-    if body.dry_run == Some(true) {
-        return outlook.dry_run();
-    }
-    ok(&outlook.added_to(result.await?))
+    let action = actions::set_filter(&admin, &target, &body.filter).await?;
+    losses::answer(action.accepting_losses(consents), body.dry_run == Some(true)).await
 }
 
 /// Remove the target's filter
@@ -74,7 +69,7 @@ struct FilterCheck {
     valid: bool,
     /// Why it would be refused.
     error: Option<Warning>,
-    /// The places where a valid expression probably does not mean what its author thinks.
+    /// Empty, because each likely mistake is an error.
     warnings: Vec<Warning>,
 }
 
@@ -82,13 +77,10 @@ struct FilterCheck {
 ///
 /// To see which events pass it, browse a channel with the parameter `filter`.
 #[utoipa::path(post, path = "/v1/filters/check", tag = "filters", request_body = FilterRequest,
-    responses((status = 200, description = "The error or the warnings.", body = FilterCheck)))]
+    responses((status = 200, description = "The error, if any.", body = FilterCheck)))]
 async fn check_filter(_: ReadingCaller, Json(body): Json<FilterRequest>) -> Reply {
-    let (error, warnings) = match body.filter.parse::<Filter>() {
-        Ok(filter) => (None, filter.warnings().iter().map(Warning::from).collect()),
-        Err(error) => (Some(Warning::from(&error)), Vec::new()),
-    };
-    ok(&FilterCheck { valid: error.is_none(), error, warnings })
+    let error = body.filter.parse::<Filter>().err().as_ref().map(Warning::from);
+    ok(&FilterCheck { valid: error.is_none(), error, warnings: Vec::new() })
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -103,15 +95,16 @@ struct TypesRequest {
 }
 
 /// Add and remove patterns of the event types that the target receives
-#[utoipa::path(patch, path = "/types", tag = "filters", request_body = TypesRequest,
+#[utoipa::path(patch, path = "/types", tag = "filters", params(Consent), request_body = TypesRequest,
     responses((status = 200, description = "The new patterns.", body = Answer<WithLosses<Subscribed>>)))]
 async fn change_target_types(
-    caller: Caller,
+    ConsentingCaller(caller, consents): ConsentingCaller,
     Named(target): Named,
     Json(body): Json<TypesRequest>,
 ) -> Reply {
     let (add, remove) = (body.add.unwrap_or_default(), body.remove.unwrap_or_default());
     let admin = caller.admin();
-    let action = actions::change_types(&admin, &target, &add, &remove).await?;
+    let action =
+        actions::change_types(&admin, &target, &add, &remove).await?.accepting_losses(consents);
     losses::answer(action, body.dry_run == Some(true)).await
 }

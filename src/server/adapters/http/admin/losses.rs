@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::{Reply, ok, split, with};
 use crate::adapters::http::extract::Json;
@@ -11,6 +11,15 @@ use crate::client::AdminError;
 use crate::support::actions::Action;
 use crate::types::{ExpectedLoss, Forecast, Rejection};
 use crate::wire::admin::Answer;
+
+/// Describes the query that `ConsentingCaller` reads.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct Consent {
+    /// Lets the change lose events. Otherwise one that would is refused with 409, and the cause `needs_consent`.
+    #[allow(dead_code, reason = "it is only for the OpenAPI document")]
+    accept_losses: Option<bool>,
+}
 
 /// The options of a removal.
 #[derive(Deserialize, ToSchema)]
@@ -46,7 +55,7 @@ pub struct Outlook {
 }
 
 /// Answers with an action's forecast, and with its result unless this is a dry run.
-pub async fn answer<T: Serialize>(action: Action<'_, Answer<T>>, is_dry_run: bool) -> Reply {
+pub async fn answer<T: Serialize + Send>(action: Action<'_, Answer<T>>, is_dry_run: bool) -> Reply {
     let (outlook, result) = Outlook::of(action);
     if is_dry_run { outlook.dry_run() } else { ok(&outlook.added_to(result.await?)) }
 }
@@ -63,8 +72,11 @@ impl From<Forecast> for Outlook {
 
 impl Outlook {
     /// Separates an action's forecast from the way to its result.
-    pub fn of<T>(action: Action<'_, T>) -> (Outlook, BoxFuture<'_, Result<T, AdminError>>) {
-        (Outlook::from(action.preview.forecast), action.result)
+    pub fn of<'a, T: Send + 'a>(
+        action: Action<'a, T>,
+    ) -> (Outlook, BoxFuture<'a, Result<T, AdminError>>) {
+        let (forecast, result) = action.start();
+        (Outlook::from(forecast), result)
     }
 
     /// Why the request will be refused, if it will.

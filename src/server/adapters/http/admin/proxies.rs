@@ -8,12 +8,14 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::{Position, QosInput, subscription};
-use super::losses::{self, Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
+use super::losses::{
+    self, Consent, Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run,
+};
 use super::webhooks::WebhookInput;
 use super::{Admin, Reply, listing, made, ok, split, uncached, visible_channel, with};
 use crate::adapters::http::extract::{Json, Path};
 use crate::adapters::http::warning::{Warned, Warnings};
-use crate::adapters::http::{Api, ApiError, Caller};
+use crate::adapters::http::{Api, ApiError, Caller, ConsentingCaller};
 use crate::client::AdminError;
 use crate::core::filter::with_existing_text;
 use crate::support::actions;
@@ -176,7 +178,7 @@ async fn create_proxy(
         types: subscription(body.types, body.filter.as_deref()),
     };
     let (admin, filter) = (caller.admin(), spec.types.filter().map(String::from));
-    let mut warnings = Warnings::of_filter(filter.as_deref());
+    let mut warnings = Warnings::default();
     warnings.add_forecast(start_warnings(&admin, &channel, spec.start, Some(&spec)).await);
     warnings.check_units(&input.0);
     let (answer, webhook, secret) = match body.webhook {
@@ -290,11 +292,10 @@ async fn purge_proxy(
     let admin = caller.admin();
     let (mut outlook, result) = Outlook::of(actions::purge(&admin, &channel, &name, filter).await?);
     if body.dry_run == Some(true) {
-        outlook.warnings.check_filter(filter);
         return outlook.dry_run();
     }
     // The result has the exact count, so the forecast is no warning.
-    outlook.warnings = Warnings::of_filter(filter);
+    outlook.warnings = Warnings::default();
     ok(&outlook.added_to(result.await?))
 }
 
@@ -310,17 +311,19 @@ struct SeekRequest {
 /// Move a proxy back into history, or forward
 ///
 /// Every retained event from the position on is pending, in a new ledger.
-#[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/seek", tag = "proxies",
+#[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/seek", tag = "proxies", params(Consent),
     request_body = SeekRequest,
     responses((status = 200, description = "The proxy before and after.", body = Answer<WithLosses<ProxyMoved>>)))]
 async fn seek_proxy(
-    caller: Caller,
+    ConsentingCaller(caller, consents): ConsentingCaller,
     Path((channel, name)): Path<(Name, Name)>,
     Json(body): Json<SeekRequest>,
 ) -> Reply {
     let start = body.from.0;
     let admin = caller.admin();
-    let (outlook, result) = Outlook::of(actions::seek(&admin, &channel, &name, start).await?);
+    let (outlook, result) = Outlook::of(
+        actions::seek(&admin, &channel, &name, start).await?.accepting_losses(consents),
+    );
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }

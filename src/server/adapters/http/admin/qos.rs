@@ -6,11 +6,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::input::QosInput;
-use super::losses::{Outlook, WithLosses};
+use super::losses::{Consent, Outlook, WithLosses};
 use super::target::{ADMIN, CHANNEL, LANE, Named, PROXY, below};
 use super::{Reply, ok, repeated, split, with};
 use crate::adapters::http::extract::{Json, NoOptions};
-use crate::adapters::http::{Api, Caller, ReadingCaller};
+use crate::adapters::http::{Api, Caller, ConsentingCaller, ReadingCaller};
 use crate::support::actions;
 use crate::support::reports::{PropertyDefinition, PropertyList};
 use crate::types::{Level, QosKey, QosValues};
@@ -50,13 +50,18 @@ struct QosChanged {
 /// Set or unset QoS properties of the target
 ///
 /// Properties that are not named stay as they are. If one value is invalid, none is set.
-#[utoipa::path(patch, path = "/qos", tag = "qos",
+#[utoipa::path(patch, path = "/qos", tag = "qos", params(Consent),
     request_body(content = QosInput, example = json!({"max_deliveries": 5, "ack_wait": "1m"})),
     responses((status = 200, description = "The new properties.", body = Answer<WithLosses<QosChanged>>)))]
-async fn set_target_qos(caller: Caller, Named(target): Named, Json(body): Json<QosInput>) -> Reply {
+async fn set_target_qos(
+    ConsentingCaller(caller, consents): ConsentingCaller,
+    Named(target): Named,
+    Json(body): Json<QosInput>,
+) -> Reply {
     body.entries(target.level())?;
     let admin = caller.admin();
-    let (mut outlook, result) = Outlook::of(actions::set_qos(&admin, &target, &body.0).await?);
+    let (mut outlook, result) =
+        Outlook::of(actions::set_qos(&admin, &target, &body.0).await?.accepting_losses(consents));
     outlook.warnings.check_units(&body.0);
     let (answer, cut) = result.await?;
     let (head, values) = split(answer);

@@ -5,10 +5,10 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::losses::{Outlook, WithLosses};
+use super::losses::{Consent, Outlook, WithLosses};
 use super::{Reply, made, not_found_if, ok};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
-use crate::adapters::http::{Api, Caller};
+use crate::adapters::http::{Api, Caller, ConsentingCaller};
 use crate::support::actions;
 use crate::types::{ChannelSet, Code, Name, QuotaSpec};
 use crate::wire::admin::{Answer, QuotaList, QuotaReport};
@@ -43,11 +43,11 @@ async fn list_quotas(caller: Caller) -> Reply {
 }
 
 /// Create or replace a quota
-#[utoipa::path(put, path = "/v1/quotas/{quota}", tag = "quotas", request_body = QuotaRequest,
+#[utoipa::path(put, path = "/v1/quotas/{quota}", tag = "quotas", params(Consent), request_body = QuotaRequest,
     responses((status = 201, description = "It is new.", body = Answer<WithLosses<QuotaReport>>),
         (status = 200, description = "It is replaced.", body = Answer<WithLosses<QuotaReport>>)))]
 async fn set_quota(
-    caller: Caller,
+    ConsentingCaller(caller, consents): ConsentingCaller,
     Path(name): Path<Name>,
     Json(body): Json<QuotaRequest>,
 ) -> Reply {
@@ -59,7 +59,8 @@ async fn set_quota(
     spec.max_schedules = body.max_schedules;
     spec.max_events_per_s = body.max_events_per_s;
     let admin = caller.admin();
-    let (outlook, result) = Outlook::of(actions::set_quota(&admin, &name, &spec).await?);
+    let (outlook, result) =
+        Outlook::of(actions::set_quota(&admin, &name, &spec).await?.accepting_losses(consents));
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }

@@ -58,7 +58,6 @@ impl Selection {
                 return Err(invalid(&parameter.name, &"it appears twice"));
             }
         }
-        warnings.check_filter(selection.filter.as_deref());
         Ok(selection)
     }
 }

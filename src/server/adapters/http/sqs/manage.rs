@@ -153,8 +153,9 @@ async fn make(
 }
 
 async fn change(call: &Call, address: &Address, changes: Changes) -> Result<()> {
-    let (admin, channel) =
-        (call.caller.admin(), Target::Channel { channel: address.channel.clone() });
+    // SQS has no way to consent, and a shorter MessageRetentionPeriod is meant to delete.
+    let admin = call.caller.admin().accepting_losses();
+    let channel = Target::Channel { channel: address.channel.clone() };
     let changed = async {
         for (target, qos) in [(address.target(), changes.proxy), (channel, changes.channel)] {
             if !qos.is_empty() {

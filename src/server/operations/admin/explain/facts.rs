@@ -75,6 +75,7 @@ pub(super) struct ProxyFacts {
     pub has_webhook: bool,
     pub interest: Interest,
     pub on_error: OnFilterError,
+    pub keeps_unknown: bool,
     pub service: ProxyQos,
     pub start_seq: Seq,
     /// The oldest pending event, and when it was accepted.
@@ -116,6 +117,7 @@ impl ProxyFacts {
                 has_webhook: false,
                 interest: machine.interest(proxy),
                 on_error: proxy.on_filter_error(),
+                keeps_unknown: proxy.keeps_unknown(),
                 service: *proxy.service(),
                 start_seq: proxy.start_seq(),
                 oldest: oldest.and_then(|seq| Some((seq, channel.accepted_since(seq)?))),

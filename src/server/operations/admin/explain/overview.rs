@@ -45,7 +45,13 @@ impl Case<'_> {
                     duration(activity.longest_running_ms)
                 )
             }
-            ProxyCondition::Failing => "Jobs are failing. ".into(),
+            ProxyCondition::Failing => match &live.lacking_name {
+                Some(name) => format!(
+                    "Its filter reads {name}, which none of the events that it has judged has had. \
+                     Correct the name, or test it with EXISTS if it is optional. "
+                ),
+                None => "Jobs are failing. ".into(),
+            },
             ProxyCondition::Abandoned => "No worker has come for over a minute. ".into(),
             _ => String::new(),
         };
@@ -67,7 +73,8 @@ impl Case<'_> {
             0 => "no consumer".into(),
             attached => count(attached as u64, "consumer"),
         };
-        let reason = if live.activity.condition == ProxyCondition::Failing {
+        let is_failing = live.activity.condition == ProxyCondition::Failing;
+        let reason = if is_failing && live.lacking_name.is_none() {
             let (channel, proxy) = (&self.channel.name, &self.proxy.name);
             format!("No event is pending: see {}.", advice!(dead_ls_of, channel, proxy))
         } else {

@@ -49,7 +49,9 @@ pub(super) fn evaluate(
                 .into(),
         ),
         Ok(subject) => {
-            match Selector::new(proxy.interest.clone(), proxy.on_error).explain(subject) {
+            let interest = proxy.interest.clone();
+            match Selector::of_proxy(interest, proxy.on_error, proxy.keeps_unknown).explain(subject)
+            {
                 Ok(Some(found)) if !is_delivered(&found, proxy.on_error) => {
                     Selection::Excluded(found)
                 }

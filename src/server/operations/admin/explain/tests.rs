@@ -70,6 +70,7 @@ impl Facts {
             has_webhook: false,
             interest: Interest::default(),
             on_error: OnFilterError::Skip,
+            keeps_unknown: true,
             service: ProxyQos::default(),
             start_seq: 1,
             oldest: Some((SEQ, at(40))),
@@ -80,6 +81,7 @@ impl Facts {
             dead_letter_channel: None,
         };
         let live = Explanation {
+            lacking_name: None,
             event: Some((SEQ, Pending::Waiting(Wait::Turn))),
             blocked: None,
             consumers: Vec::new(),

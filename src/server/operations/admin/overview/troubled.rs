@@ -9,8 +9,8 @@ use crate::operations::admin::context::AdminContext;
 use crate::types::{Outcome, ProxyCondition, ProxyId};
 use crate::wire::admin::{ChannelSummary, OVERVIEW_PROXIES_MAX, Overview, TroubledProxy};
 
-/// The proxies that `principal` may see, and that have pending events or have made dead letters, and all those of
-/// the `listed` channels.
+/// The proxies that `principal` may see, and that have pending events, have made dead letters or have filtered by
+/// content, and all those of the `listed` channels.
 pub(super) fn candidates(
     machines: &MachinePair,
     principal: &Principal,
@@ -27,6 +27,7 @@ pub(super) fn candidates(
             if is_listed
                 || machine.pending(proxy) > 0
                 || proxy.counts().get(Outcome::DeadLettered) > 0
+                || (proxy.content_filter().is_some() && proxy.counts().get(Outcome::Filtered) > 0)
             {
                 ids.push(proxy.id());
             }

@@ -89,8 +89,11 @@ export async function whyNotReady() {
 
 function withJson(method) {
   const headers = { "Content-Type": "application/json" };
-  return (route, value = {}) => call(method, route, { headers, body: JSON.stringify(value) });
+  return (route, value = {}, query = {}) => call(method, route, { query, headers, body: JSON.stringify(value) });
 }
+
+/** The query of a change that may lose events, if the user has seen a forecast with such losses. */
+export const consent = (hasSeenLosses) => (hasSeenLosses ? { accept_losses: true } : {});
 
 export const api = {
   get: (route, query, options) => call("GET", route, { query, ...options }),

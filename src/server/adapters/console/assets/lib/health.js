@@ -18,12 +18,14 @@ export function nodeTone({ role, state }) {
 }
 
 /** `{tone, text}` for the `activity` of a proxy that is stuck, failing or abandoned; otherwise null. */
-export function proxyTrouble({ condition, longest_running_ms, failed_attempts, oldest_due_ms, waiting_for_room } = {}) {
+export function proxyTrouble(activity = {}) {
+  const { condition, longest_running_ms, failed_attempts, oldest_due_ms, waiting_for_room } = activity;
   switch (condition) {
     case "stuck":
       if (waiting_for_room > 0) return { tone: "bad", text: "finished jobs wait for room in a full channel" };
       return { tone: "bad", text: `a job has run for ${duration(longest_running_ms)}` };
     case "failing":
+      if (activity.filter_lacks_name) return { tone: "bad", text: "its filter reads a name that no event has had" };
       return { tone: "bad", text: plural(failed_attempts, "failed attempt") };
     case "abandoned":
       return { tone: "warn", text: `no worker, and an event has waited ${duration(oldest_due_ms)}` };

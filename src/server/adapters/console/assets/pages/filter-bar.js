@@ -8,7 +8,7 @@ import { selectField } from "../ui/fields.js";
 import { icon } from "../ui/icons.js";
 import { actions, button, code, errorNote, errorText, note } from "../ui/parts.js";
 import { findEvent, findLetter } from "./identity.js";
-import { setFilter } from "./proxy-actions.js";
+import { proxyPath, setFilter } from "./proxy-actions.js";
 
 const PLACEHOLDER = "A filter such as data.total > 100, or the id or sequence of an event";
 
@@ -36,8 +36,9 @@ async function askToApply(channel, filter, chosen) {
     ],
     fields: selectField("Proxy", "proxy", choices, { value: chosen }),
     verb: "Apply",
-    async run({ proxy }) {
-      await setFilter(channel, proxy, filter);
+    forecast: ({ proxy }) => Promise.all([api.dryRun("PUT", `${proxyPath(channel, proxy)}/filter`, { filter })]),
+    async run({ proxy }, query) {
+      await setFilter(channel, proxy, filter, query);
       return `The filter was applied to ${proxy}.`;
     },
   });
@@ -57,10 +58,8 @@ export function filterBar({ channel, filter, proxy, signal, onTry, onSequence },
 
   /** Shows what the node says of the expression, and returns whether it is valid. */
   async function check(filter) {
-    const { valid, error, warnings } = await api.post("filters/check", { filter });
-    remarks.replaceChildren(
-      ...(valid ? warnings.map((warning) => remark("warn", warning)) : [remark("bad", error)]),
-    );
+    const { valid, error } = await api.post("filters/check", { filter });
+    remarks.replaceChildren(...(valid ? [] : [remark("bad", error)]));
     return valid;
   }
 

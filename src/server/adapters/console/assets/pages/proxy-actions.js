@@ -21,9 +21,9 @@ const filterField = (value, help = "An expression such as data.total > 100. Empt
   textField("Filter", "filter", { value, class: "mono", help });
 
 /** Sets a proxy's filter, or removes it if `filter` is empty. */
-export function setFilter(channel, name, filter) {
+export function setFilter(channel, name, filter, query) {
   const route = `${proxyPath(channel, name)}/filter`;
-  return filter ? api.put(route, { filter }) : api.delete(route);
+  return filter ? api.put(route, { filter }, query) : api.delete(route);
 }
 
 export function createProxy(channel) {
@@ -82,9 +82,9 @@ export function editSubscription({ channel, name, types: patterns, filter }) {
         values.filter && hasOtherFilter(values) && api.dryRun("PUT", `${route}/filter`, { filter: values.filter }),
         typeChange(values) && api.dryRun("PATCH", `${route}/types`, typeChange(values)),
       ]),
-    async run(values) {
-      if (hasOtherFilter(values)) await setFilter(channel, name, values.filter);
-      if (typeChange(values)) await api.patch(`${route}/types`, typeChange(values));
+    async run(values, query) {
+      if (hasOtherFilter(values)) await setFilter(channel, name, values.filter, query);
+      if (typeChange(values)) await api.patch(`${route}/types`, typeChange(values), query);
       return `Proxy ${name} was changed.`;
     },
   });
@@ -106,8 +106,8 @@ export function seekProxy({ channel, name }) {
     verb: "Seek",
     danger: true,
     forecast: ({ from }) => Promise.all([api.dryRun("POST", `${proxyPath(channel, name)}/seek`, { from })]),
-    async run({ from }) {
-      await api.post(`${proxyPath(channel, name)}/seek`, { from });
+    async run({ from }, query) {
+      await api.post(`${proxyPath(channel, name)}/seek`, { from }, query);
       return `Proxy ${name} was moved.`;
     },
   });

@@ -1,6 +1,6 @@
 // QoS properties with the level that each value comes from, and the dialog that sets one.
 
-import { api, path } from "../lib/api.js";
+import { api, consent, path } from "../lib/api.js";
 import { capitalized, exact, sentence } from "../lib/format.js";
 import { may } from "../lib/rights.js";
 import { go } from "../lib/route.js";
@@ -36,7 +36,7 @@ function valueField({ own, inherited, allowed, unit }) {
 }
 
 function edit(route, row) {
-  let warnedValue = null;
+  let warned = null;
   ask({
     title: `Set ${row.property}`,
     text: [
@@ -47,13 +47,14 @@ function edit(route, row) {
     verb: "Save",
     async run({ value }) {
       const change = { [row.property]: value === "" ? null : value };
-      const { ok, warnings = [] } = await api.post(`${route}/qos/validate`, change);
-      if (ok && warnings.length > 0 && value !== warnedValue) {
-        warnedValue = value;
+      const { ok, warnings = [], losses = [] } = await api.post(`${route}/qos/validate`, change);
+      const warning = JSON.stringify([value, losses.length > 0]);
+      if (ok && warnings.length > 0 && warning !== warned) {
+        warned = warning;
         const text = warnings.map(({ message, hint }) => `${sentence(message)} ${sentence(hint)}`).join(" ");
         throw Object.assign(new Error("nothing was changed yet"), { hint: `${text} To go on, save again` });
       }
-      await api.patch(`${route}/qos`, change);
+      await api.patch(`${route}/qos`, change, consent(losses.length > 0));
       return `${row.property} ${value === "" ? "is inherited" : "was set"}.`;
     },
   });

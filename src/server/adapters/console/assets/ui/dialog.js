@@ -1,5 +1,6 @@
 // Dialogs that ask before something is changed, and that show a secret once.
 
+import { consent } from "../lib/api.js";
 import { cluster } from "../lib/cluster.js";
 import { sentence } from "../lib/format.js";
 import { refresh } from "../lib/poll.js";
@@ -28,12 +29,14 @@ export function openDialog(title, content) {
  * it fails, the dialog stays open with the reason. Without fields, the focus starts on `dismiss`.
  *
  * `forecast` returns the answers to dry runs. Their warnings are shown at once if it takes no values.
- * Otherwise they are shown at the first submit, and a second one makes the change.
+ * Otherwise they are shown at the first submit, and a second one makes the change. The second argument
+ * of `run` is the query that accepts their losses.
  */
 export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = false, forecast, run }) {
   const problem = h("div", { class: "problem" });
   const losses = h("div", { role: "status" });
   let shown = "";
+  let showsLosses = false;
 
   /** Shows the forecast, and returns whether it has warnings that were not shown before. */
   async function showForecast(values) {
@@ -41,7 +44,9 @@ export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = fa
     const warnings = answers.flatMap((answer) => answer.warnings ?? []);
     const messages = warnings.map(({ message }) => sentence(message));
     losses.replaceChildren(...messages.map((message) => note("warn", message)));
-    const isNew = messages.length > 0 && JSON.stringify(values) !== shown;
+    const hadLosses = showsLosses;
+    showsLosses = answers.some((answer) => answer.losses?.length > 0);
+    const isNew = messages.length > 0 && (JSON.stringify(values) !== shown || (showsLosses && !hadLosses));
     shown = JSON.stringify(values);
     return isNew;
   }
@@ -61,7 +66,7 @@ export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = fa
         submit.disabled = false;
         return;
       }
-      const message = await run(values);
+      const message = await run(values, consent(showsLosses));
       dialog.close();
       if (message) toast(message);
     } catch (error) {
