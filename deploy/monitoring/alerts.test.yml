@@ -312,6 +312,23 @@ tests:
             exp_annotations:
               summary: "n1 has damaged events that no member could replace"
               runbook: docs/operate/alerts.md#aqueducteventsdamaged
+  # The cluster is released after ten minutes.
+  - name: AqueductClusterHeld
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_cluster_held{job="aqueduct",instance="n1"}', values: 1x10 0x10}
+      - {series: 'aqueduct_cluster_held{job="aqueduct",instance="n2"}', values: _x2 1x8 0x10}
+      - {series: 'aqueduct_cluster_held{job="aqueduct-quiet",instance="n1"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: AqueductClusterHeld, eval_time: 4m}
+      - alertname: AqueductClusterHeld
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct}
+            exp_annotations:
+              summary: "aqueduct was restored or recovered, and refuses its users until it is released"
+              runbook: docs/operate/alerts.md#aqueductclusterheld
+      - {alertname: AqueductClusterHeld, eval_time: 13m}
   # The archiver stops at the start. No node leads at minute 11, n2 leads after that, and the
   # archive is current again from minute 21 on.
   - name: AqueductArchiveLate

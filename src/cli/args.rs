@@ -416,6 +416,17 @@ pub enum ClusterAction {
         /// Node id of the new leader [default: any up-to-date member].
         id: Option<u64>,
     },
+    /// List the users and the outgoing work of a restored or recovered cluster, and let them go on
+    ///
+    /// Until then, the cluster accepts only the nodes' client token, and runs no webhook, schedule or bridge.
+    Release {
+        /// Only list them.
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Set the cluster's time to the median of the nodes' clocks, also backwards
     SetTime {
         /// Do not ask for confirmation.

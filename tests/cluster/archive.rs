@@ -126,7 +126,7 @@ async fn the_nodes_keep_the_log_for_a_hung_archiver_until_its_archive_is_forgott
 }
 
 #[tokio::test]
-async fn a_restore_warns_of_history_past_its_retention_and_can_keep_it() {
+async fn a_restore_needs_consent_to_lose_a_whole_history_and_can_keep_it() {
     const WARNING: &str = "restore again with --keep-history";
     let [mut cluster, mut keeping] = clusters([1, 1]).await;
     let url = url(&cluster);
@@ -147,13 +147,13 @@ async fn a_restore_warns_of_history_past_its_retention_and_can_keep_it() {
 
     let mut said = String::new();
     for (name, source) in [("file", &file), ("archive", &url)] {
-        for (dir, flag) in [("plain", ""), ("kept", "--keep-history")] {
+        for (dir, flag) in [("plain", "--yes"), ("kept", "--keep-history")] {
             let dir = cluster.path(&format!("{dir}-{name}"));
             let line = format!("restore {source} --data-dir {} {flag}", dir.display());
             let output = cluster.run(&words(&line)).await;
             said = both(&output);
             assert!(output.status.success() && said.contains("its next sequence is"), "{said}");
-            assert_eq!(said.contains(WARNING), flag.is_empty(), "{said}");
+            assert_eq!(said.contains(WARNING), flag == "--yes", "{said}");
             assert!(said.contains(&format!("retention={seconds}s --yes")), "{said}");
         }
     }
@@ -163,6 +163,13 @@ async fn a_restore_warns_of_history_past_its_retention_and_can_keep_it() {
     let plain = json!({"data_dir": cluster.path("plain-archive")});
     start_on(&mut cluster, &plain).await;
     until(&cluster, "channel show orders", json!({"retained": 0})).await;
+    for source in [&file, &url] {
+        let dir = cluster.path("refused");
+        let refused = cluster.run(&["restore", source, "--data-dir", dir.to_str().unwrap()]).await;
+        assert_eq!(refused.status.code(), Some(64), "{}", both(&refused));
+        assert!(both(&refused).contains("past their retention: orders"), "{}", both(&refused));
+        assert!(std::fs::read_dir(&dir).map_or(true, |mut files| files.next().is_none()));
+    }
     assert_eq!(run(&keeping, "events ls orders").await.last().unwrap()["seq"], seq);
 
     for advice in said.split("undo that with `aqueduct ").skip(1) {

@@ -1,6 +1,7 @@
 //! A backup of a cluster under load, and the cluster that comes of it.
 
 pub mod copies;
+mod hold;
 mod identity;
 mod pipes;
 mod volumes;

@@ -145,6 +145,7 @@ async fn a_stateful_set_keeps_its_events_through_updates_and_lost_volumes() {
     run(&maintenance, &format!("recover {DATA_DIR} --yes-data-may-be-lost")).await;
     let pods = start_all(&mut site, pods_of(0..3)).await;
     voters(&pods[1], 3).await;
+    run(&pods[1], "cluster release --yes").await;
     receives(&pods[1], "recovered", count).await;
 
     // All are lost.
@@ -156,6 +157,7 @@ async fn a_stateful_set_keeps_its_events_through_updates_and_lost_volumes() {
     assert!(restore.wait().await.unwrap().success());
     let pods = start_all(&mut site, pods_of(0..3)).await;
     voters(&pods[2], 3).await;
+    run(&pods[2], "cluster release --yes").await;
     receives(&pods[2], "restored", count).await;
 
     for complaint in ["sets nothing", "have access to the data directory"] {

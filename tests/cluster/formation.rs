@@ -16,9 +16,11 @@ use aqueduct::client::{AdminClient, AdminOptions};
 use aqueduct::unstable::transport::{Listener, Net, TcpNet, split};
 use aqueduct::unstable::types::{ClusterId, NodeId, limits};
 use aqueduct::unstable::wire::{Greeting, PROTOCOL_VERSION, Welcome};
+use tokio::process::Command;
 
 use self::hosts::{Host, three};
-use crate::support::{both, tls_cluster};
+use crate::real_clients::tools;
+use crate::support::{SOON, binary, both, slot, tls_cluster};
 
 async fn form(hosts: &mut [Host; 3], list: &str) {
     hosts.iter_mut().rev().for_each(|host| host.start(&["--initial-cluster", list]));
@@ -199,6 +201,44 @@ async fn nodes_whose_lists_differ_found_nothing() {
     for host in &hosts {
         host.waits("has another address or list").await;
     }
+}
+
+/// The peer port is bound to all interfaces of a network namespace that has only loopback.
+#[tokio::test]
+async fn beyond_loopback_a_node_with_bootstrap_stays_the_only_member() {
+    let script = r#"
+        ip link set lo up
+        trap 'kill $(jobs -p)' EXIT
+        export AQUEDUCT_BALLAST=0 AQUEDUCT_INSECURE_BIND=true AQUEDUCT_TLS_MODE=off
+        node() {
+            export AQUEDUCT_ADVERTISE_PEER="127.0.0.1:7${1}01"
+            exec "$0" node --data-dir "$1" --peer "0.0.0.0:7${1}01" \
+                --listen "127.0.0.1:7${1}00" --admin "127.0.0.1:7${1}02" --http "127.0.0.1:7${1}03" "${@:2}"
+        }
+        has() { until grep -qs "$1" "$2"; do sleep 0.05; done; }
+        node 1 --bootstrap >alone 2>&1 & first=$!
+        node 2 --join 127.0.0.1:7101 >second 2>&1 &
+        has 'admits no second member' second
+        has '"ready"' alone
+        kill $first; wait $first
+        node 1 --initial-cluster 127.0.0.1:7101,127.0.0.1:7201 >listed 2>&1 & first=$!
+        has '"ready"' second
+        kill $first; wait $first
+        (node 1 --bootstrap)
+    "#;
+    let tried = Command::new("unshare").args(["-rn", "ip", "link"]).output().await;
+    if !tried.is_ok_and(|output| output.status.success()) {
+        tools::skip::<()>("this user may not create a network namespace");
+        return;
+    }
+    let (_slot, dir) = (slot().await, tempfile::tempdir().expect("a directory"));
+    let mut shell = Command::new("unshare");
+    // The nodes end with the shell, which is the first process of its namespace.
+    shell.args(["-rnpf", "--kill-child", "--mount-proc", "bash", "-c", script]).arg(binary());
+    let ended = shell.current_dir(&dir).kill_on_drop(true).output();
+    let output = tokio::time::timeout(SOON * 2, ended).await.expect("it ends").expect("run it");
+    assert_eq!(output.status.code(), Some(64), "{}", both(&output));
+    assert!(both(&output).contains("remove `bootstrap`"), "{}", both(&output));
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ test("a page of another origin streams and publishes", async () => {
       const stream = new EventSource(`${events}?access_token=${encodeURIComponent(token)}`);
       const headers = { Authorization: `Bearer ${token}`, "Content-Type": "application/json" };
       stream.addEventListener("position", () => fetch(events, { method: "POST", headers, body: "[7]" }).catch(reject));
-      stream.onmessage = ({ lastEventId, data }) => resolve([lastEventId, JSON.parse(data).event.data]);
+      stream.onmessage = ({ lastEventId, data }) => resolve([lastEventId.split("-").at(-1), JSON.parse(data).event.data]);
       stream.onerror = () => reject(new Error("the stream has failed"));
     });
   const events = `${nodes[0].url}/v1/channels/default/events`;

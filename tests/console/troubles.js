@@ -74,6 +74,10 @@ browserTest("refused publishes are shown with their cause", async (open) => {
   await tab.page.route(/\/v1\/overview/, (route) => route.fulfill({ json }));
   await tab.open("nodes");
   await tab.alerts("Publishes are refused. Too few nodes have free disk space.");
+
+  // `tests/cluster/backup/hold.rs` has a cluster that is held.
+  json.held = true;
+  await tab.alerts("The cluster is held.");
 });
 
 browserTest("a phone shows backlogs and reasons without scrolling sideways", async (open) => {

@@ -219,6 +219,7 @@ def a_restore_can_be_repeated_and_deletes_no_data() -> None:
     for _ in range(2):
         manual.follow("Restore")
         until_healthy()
+        assert "is released" in run("docker compose exec aqueduct-1 aqueduct cluster release --yes")
         assert bodies("saved") == ["before"]
         run("aqueduct pub saved after")
     kept = run("docker compose exec aqueduct-1 ls /var/lib/aqueduct")
@@ -233,6 +234,7 @@ def the_archive_restores_all_events() -> None:
     restore = manual.block("Restore from the archive")
     run(restore.replace("aqueduct_data-1", f"{PROJECT}_data-1"))
     until_healthy()
+    assert "is released" in run("docker compose exec aqueduct-1 aqueduct cluster release --yes")
     assert bodies("saved") == ["before", "after"]
     folders = "docker compose exec -T archive ls /var/lib/aqueduct/archive"
     until("a folder for the restored cluster", lambda: len(run(folders).split()) == 2)

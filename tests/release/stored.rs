@@ -129,6 +129,10 @@ async fn assert_transcript(sample: &Path, node: &Node, ids: ProxyIds) -> usize {
 
 async fn assert_whole(sample: &Path, data_dir: &Path, ids: ProxyIds) {
     let node = Node::start(data_dir, &[]).await;
+    if ids == ProxyIds::New {
+        let release = ["cluster", "release", "--yes", "--servers", &node.addr];
+        assert_eq!(json_lines(aqueduct().args(release)).await[0]["released"], true);
+    }
     let commands = assert_transcript(sample, &node, ids).await;
     assert!(commands >= 20, "the transcript has only {commands} commands");
 
@@ -168,7 +172,9 @@ async fn a_released_snapshot_has_the_state_hash_that_the_release_computed() {
 async fn a_released_backup_restores_whole() {
     for sample in RELEASES.map(unpack) {
         let mut restore = aqueduct();
-        restore.args(["restore", "backup", "--data-dir", "restored"]).current_dir(sample.path());
+        restore
+            .args(["restore", "backup", "--yes", "--data-dir", "restored"])
+            .current_dir(sample.path());
         json_lines(&mut restore).await;
         assert_whole(sample.path(), &sample.path().join("restored"), ProxyIds::New).await;
     }
@@ -232,7 +238,7 @@ async fn a_stored_archive_verifies_and_restores_whole() {
 
     let before_purge = std::fs::read_to_string(sample.path().join("before-purge")).unwrap();
     for (dir, until, pending) in [("before", before_purge.trim(), 2590), ("after", "now", 0)] {
-        offline(&format!("restore archive --data-dir {dir} --until {until}")).await;
+        offline(&format!("restore archive --yes --data-dir {dir} --until {until}")).await;
         let node = Node::start(&sample.path().join(dir), &[]).await;
         let ask = async |line: &str| {
             json_lines(aqueduct().args(line.split(' ')).args(["--servers", &node.addr])).await

@@ -74,6 +74,7 @@ table! {
     channel_rm "channel rm CHANNEL" "deletes all its events";
     channel_show "channel show CHANNEL";
     cluster "cluster";
+    cluster_release "cluster release";
     cluster_remove "cluster remove ID";
     cluster_set_time "cluster set-time";
     cluster_transfer "cluster transfer" "loses the events of best-effort channels";

@@ -82,6 +82,7 @@ impl Inject for LostQuorum {
             scene.record(What::Wiped { node: id });
         }
         scene.testbed.voters(joined.len() + 1).await?;
+        scene.testbed.release(scene.testbed.leader().await?).await?;
         let count = started.elapsed().as_millis() as u64;
         let text = format!("out of node {spared}; nodes {joined:?} have joined");
         scene.record(What::Note { key: RECOVERED.into(), count, text: text.clone() });

@@ -90,6 +90,7 @@ async fn restore_on(scene: &FaultContext<'_>, spare: &mut Testbed, id: u64) -> R
     let channel = channels.iter().find(|channel| channel.name == CHANNEL);
     let last = channel.context("the restored cluster lacks the channel")?.last_seq;
     spare.restart(id).await?;
+    spare.release(spare.leader().await?).await?;
     let mut events = Vec::new();
     let reading = async {
         let options = Options::new(spare.servers());

@@ -110,7 +110,15 @@ impl Testbed {
 
     /// Makes a data directory of a backup or an archive.
     pub async fn restore(&self, file: &Path, dir: &Path) -> Result<()> {
-        let words = ["restore".as_ref(), file.as_os_str(), "--data-dir".as_ref(), dir.as_os_str()];
+        let (file, dir) = (file.as_os_str(), dir.as_os_str());
+        let words = ["restore".as_ref(), file, "--yes".as_ref(), "--data-dir".as_ref(), dir];
+        self.run::<serde_json::Value>(&words).await.map(drop)
+    }
+
+    /// Releases a restored or recovered cluster, through one of its nodes.
+    pub async fn release(&self, via: u64) -> Result<()> {
+        let server = self.node(via)?.admin_addr;
+        let words = ["cluster", "release", "--yes", "--servers", &server].map(OsStr::new);
         self.run::<serde_json::Value>(&words).await.map(drop)
     }
 

@@ -212,7 +212,7 @@ impl Testbed {
             None => None,
         };
         let (entry, node) =
-            (self.entry(), describe(host, &disk, &addresses, self.path(host, "log")));
+            (self.entry(&addresses), describe(host, &disk, &addresses, self.path(host, "log")));
         if let Some(certificates) = &mut self.certificates {
             certificates.renew(host, &node.addresses())?;
         }
@@ -360,7 +360,7 @@ impl Testbed {
         }
         let disk = self.disk(id)?.clone();
         self.disk_work.run(move || disk.wipe()).await?;
-        let entry = self.entry();
+        let entry = self.entry(&self.slot(id)?.addresses);
         self.registry.change(info.host, info.life, |node| (node.id, node.member) = (0, false));
         self.slots.get_mut(&info.host).context("the node has no slot in the testbed")?.entry =
             entry;
@@ -391,7 +391,7 @@ impl Testbed {
     }
 
     /// The arguments with which a new node joins through the current members.
-    fn entry(&self) -> [String; 2] {
+    fn entry(&self, own: &Addresses) -> [String; 2] {
         if self.names.is_some() {
             let all = (1..).take(self.options.nodes).map(|host| names::of(Host(host)));
             return ["--initial-cluster".into(), all.collect::<Vec<_>>().join(",")];
@@ -399,6 +399,10 @@ impl Testbed {
         let nodes = self.registry.nodes();
         let members = nodes.iter().filter(|node| node.id != 0).map(|n| n.peer_addr.clone());
         match members.collect::<Vec<_>>() {
+            // Beyond loopback, a node with `--bootstrap` would admit no other.
+            none if none.is_empty() && !own.listen[1].starts_with("127.") => {
+                ["--initial-cluster".into(), own.reached[1].clone()]
+            }
             none if none.is_empty() => ["--bootstrap".into(), String::new()],
             peers => ["--join".into(), peers.join(",")],
         }

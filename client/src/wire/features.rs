@@ -6,6 +6,12 @@
 
 use super::PROTOCOL_VERSION_MIN;
 
+/// The operation that ends the hold on a restored or recovered cluster.
+pub const HOLD: Feature = Feature::new(19);
+/// The ids of a stream's messages name the cluster and the channel. A reader may resume at any node, so
+/// all nodes must read them.
+pub const STREAM_IDS: Feature = Feature::new(19);
+
 /// Something that only peers of a later protocol version have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Feature {

@@ -36,6 +36,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has stalled: its disk hangs, or log entries do not arrive"
           runbook: docs/operate/alerts.md#aqueductnodestalled
+      - alert: AqueductClusterHeld
+        expr: max by (job) (aqueduct_cluster_held) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} was restored or recovered, and refuses its users until it is released"
+          runbook: docs/operate/alerts.md#aqueductclusterheld
       - alert: AqueductNoLeader
         expr: sum by (job) (aqueduct_leader) != 1
         for: 30s

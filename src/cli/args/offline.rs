@@ -59,8 +59,8 @@ pub struct Restore {
     /// volume.
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// Make a copy that can run beside the original, as for staging: webhooks, bridges and schedules
-    /// start paused.
+    /// Make a copy that can run beside the original, as for staging: its bridges get an identity of
+    /// their own, and take no events away from the original's.
     #[arg(long)]
     pub as_copy: bool,
     /// The moment of an archive to restore: a time (2027-01-31T12:00:00Z, -2h), or the last log entry
@@ -71,6 +71,9 @@ pub struct Restore {
     /// history that is past those limits as soon as it starts.
     #[arg(long)]
     pub keep_history: bool,
+    /// Restore even if a channel then loses its whole history, because all of it is past its limit.
+    #[arg(long, short)]
+    pub yes: bool,
     /// The cluster's id, if the archive has several clusters.
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     pub cluster: Option<ClusterId>,
@@ -93,8 +96,8 @@ pub struct Recover {
     /// Confirm the recovery. Data that only the lost members had is lost permanently.
     #[arg(long)]
     pub yes_data_may_be_lost: bool,
-    /// Make a copy that can run beside the original, as for staging: webhooks, bridges and schedules
-    /// start paused.
+    /// Make a copy that can run beside the original, as for staging: its bridges get an identity of
+    /// their own, and take no events away from the original's.
     #[arg(long)]
     pub as_copy: bool,
 }

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::release;
 use crate::args::{ClusterAction, Common};
 use crate::client::AdminError;
 use crate::support::exit::{Exit, Failure};
@@ -34,6 +35,7 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
             output::result(common.output, &answer, members);
         }
         ClusterAction::SetTime { yes } => set_time(common, *yes).await?,
+        ClusterAction::Release { dry_run, yes } => release::run(common, *dry_run, *yes).await?,
         ClusterAction::Leave => {
             // Use one server only: a retry on another would make that node leave too.
             let servers: Vec<String> = common.servers.iter().take(1).cloned().collect();

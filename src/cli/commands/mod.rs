@@ -31,6 +31,7 @@ pub mod qos;
 pub(crate) mod quotas;
 pub mod receive;
 pub mod recover;
+mod release;
 pub mod repair;
 mod rescue;
 pub mod restore;

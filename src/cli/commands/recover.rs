@@ -5,15 +5,16 @@ use std::path::Path;
 
 use serde_json::json;
 
+use super::release;
 use crate::args::{Common, Recover};
 use crate::server::offline::{
-    Destination, LostEvents, NewCluster, OfflineError, Outgoing, RecoveredChannel, Recovery,
-    recover_as,
+    Destination, LostEvents, NewCluster, OfflineError, RecoveredChannel, Recovery, recover_as,
 };
 use crate::server::storage::{self, Identity, StorageError};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output;
-use crate::types::{ClusterId, advice};
+use crate::types::ClusterId;
+use crate::wire::admin::Held;
 
 /// Runs `recover`.
 pub fn run(common: &Common, flags: &Recover) -> Result<Exit, Failure> {
@@ -23,13 +24,16 @@ pub fn run(common: &Common, flags: &Recover) -> Result<Exit, Failure> {
         (Some(new), false) => Destination::Into(new.clone()),
         (None, false) => Destination::InPlace,
     };
-    let (recovery, outgoing, until) = recover_as(&flags.dir, &target, new_cluster(flags.as_copy))?;
+    let (recovery, held, until) = recover_as(&flags.dir, &target, new_cluster(flags.as_copy))?;
     let until_ms = (until.0 > 0).then_some(until.0 / 1000);
     let mut document = json!(recovery);
-    output::merge(&mut document, &outgoing);
+    output::merge(&mut document, &held);
+    document["as_copy"] = json!(flags.as_copy);
     document["dry_run"] = json!(flags.dry_run);
     document["data_until_ms"] = json!(until_ms);
-    output::result(common.output, &document, |_| recovery_text(&recovery, &outgoing, until_ms));
+    output::result(common.output, &document, |_| {
+        recovery_text(&recovery, &held, flags.as_copy, until_ms)
+    });
     Ok(Exit::Ok)
 }
 
@@ -89,7 +93,7 @@ fn occupant(dir: &Path) -> String {
     format!("it holds node {node} of cluster {cluster}{state}: start that, or move its files away")
 }
 
-fn recovery_text(recovery: &Recovery, outgoing: &Outgoing, until_ms: Option<u64>) -> String {
+fn recovery_text(recovery: &Recovery, held: &Held, is_copy: bool, until_ms: Option<u64>) -> String {
     let Recovery { from, known, .. } = recovery;
     let or_unknown = |text: Option<String>| text.unwrap_or_else(|| "unknown".into());
     let mut lines = vec![format!(
@@ -118,8 +122,8 @@ fn recovery_text(recovery: &Recovery, outgoing: &Outgoing, until_ms: Option<u64>
     lines.extend(recovery.lost.iter().map(lost));
     lines.extend(recovery.findings.iter().map(|finding| format!("damaged   {finding}")));
     lines.extend(recovery.doubts.iter().map(|doubt| format!("unknown   {doubt}")));
-    lines.extend(outgoing_lines(outgoing));
-    lines.push(outcome(recovery, outgoing.as_copy));
+    lines.extend(release::held_lines(held));
+    lines.push(outcome(recovery, is_copy));
     lines.join("\n")
 }
 
@@ -132,50 +136,6 @@ pub fn channel(channel: &RecoveredChannel) -> String {
         output::count(channel.pending),
         channel.consumers
     )
-}
-
-/// The lines about the webhooks, bridges and schedules of a recovered or restored cluster.
-pub(super) fn outgoing_lines(outgoing: &Outgoing) -> Vec<String> {
-    let mut lines = Vec::new();
-    for webhook in &outgoing.webhooks {
-        let names = format!("{} {}", webhook.channel, webhook.proxy);
-        let state = if webhook.paused {
-            format!("paused until {}", advice!(proxy_resume, webhook.channel, webhook.proxy))
-        } else {
-            "posts as soon as the node starts".into()
-        };
-        let url = output::escape(&webhook.url);
-        let pending = output::count(webhook.pending);
-        lines.push(format!("webhook   {names} to {url}, {pending} pending: {state}"));
-    }
-    for bridge in &outgoing.bridges {
-        let name = &bridge.name;
-        let state = if bridge.paused {
-            format!(
-                "paused until {} and {}",
-                advice!(bridge_reseed, name),
-                advice!(bridge_resume, name)
-            )
-        } else {
-            format!("starts in the original's place after {}", advice!(bridge_reseed, name))
-        };
-        let servers = bridge.servers.join(",");
-        lines.push(format!("bridge    {name} to {}: {state}", output::escape(&servers)));
-    }
-    for schedule in &outgoing.schedules {
-        let names = format!("{} {}", schedule.channel, schedule.name);
-        let state = if schedule.paused {
-            format!("paused until {}", advice!(cron_resume, schedule.channel, schedule.name))
-        } else {
-            "continues when the node starts, and may repeat its latest time".into()
-        };
-        lines.push(format!("schedule  {names}: {state}"));
-    }
-    if !lines.is_empty() && !outgoing.as_copy {
-        lines
-            .push("          If the original still runs, make this cluster with --as-copy.".into());
-    }
-    lines
 }
 
 fn lost(lost: &LostEvents) -> String {
@@ -206,10 +166,11 @@ fn outcome(recovery: &Recovery, is_copy: bool) -> String {
     };
     format!(
         "{} is now node {} of the new cluster {}.\nStart it, then join new nodes with empty \
-         directories. {others}{}",
+         directories. {others}\n{}{}",
         dir.display(),
         recovery.node_id,
         recovery.cluster_id,
+        release::NEXT_STEP,
         kept.unwrap_or_default()
     )
 }

@@ -1,17 +1,18 @@
 //! `restore`: creates a new cluster from a backup or an archive.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::backup::stream::{self, Stream};
-use super::recover;
+use super::{recover, release};
 use crate::archive::date_text;
 use crate::archive::reader::{Reader, Until};
 use crate::archive::url::Url;
 use crate::args::{Common, Restore};
 use crate::server::offline::{BackupReader, Installing, RestoreReport, Restored, Restoring};
+use crate::support::confirm;
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::{self, escape};
-use crate::types::{Name, advice};
+use crate::types::{Name, Timestamp, advice};
 
 /// Runs `restore`.
 pub async fn run(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
@@ -22,12 +23,32 @@ pub async fn run(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
     } else {
         read_backup(flags)?
     };
+    let today = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let outdated = restoring.outdated_channels(Timestamp(today.as_micros() as u64));
+    if !(outdated.is_empty() || flags.keep_history || flags.yes) {
+        ask_to_lose_history(&outdated).await?;
+    }
     let report = restoring.finish(recover::new_cluster(flags.as_copy), flags.keep_history)?;
     output::result(common.output, &report, text);
     if let Some((message, hint)) = history_warning(&report) {
         output::warn(&message, hint);
     }
     Ok(Exit::Ok)
+}
+
+/// Asks on a terminal, and refuses without one.
+async fn ask_to_lose_history(channels: &[Name]) -> Result<(), Failure> {
+    let message = format!(
+        "as soon as it starts, the node would delete the whole history of these channels, because all of \
+         it is past their retention: {}",
+        Vec::from_iter(channels.iter().map(Name::as_str)).join(", ")
+    );
+    let hint = "restore with --keep-history to keep it, or with --yes to let it go";
+    if !confirm::is_wanted(false) {
+        return Err(Failure::usage(format!("{message}; nothing was restored")).hint(hint));
+    }
+    output::warn(&message, hint);
+    confirm::ask("Restore, and let that history go?", "nothing was restored").await
 }
 
 fn read_backup(flags: &Restore) -> Result<Restoring, Failure> {
@@ -106,41 +127,25 @@ fn text(report: &RestoreReport) -> String {
             advice!(limit_age, limit.channel, setting)
         ));
     }
-    let list = |names: &[Name]| names.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
-    if !report.users.is_empty() {
-        lines.push(format!(
-            "users     {}\n          Their tokens of that time work again: repeat any later `user rm` \
-             or `user rotate`.",
-            escape(&list(&report.users))
-        ));
-    }
-    if !report.member_clusters.is_empty() {
-        lines.push(format!(
-            "clusters  {}\n          Their tokens of that time work again: repeat any later \
-             `clusters rm`.",
-            escape(&list(&report.member_clusters))
-        ));
-    }
-    lines.extend(recover::outgoing_lines(&report.outgoing));
+    lines.extend(release::held_lines(&report.held));
     lines.push(format!(
         "{} is now node {node_id} of the new cluster {cluster_id}.",
         data_dir.display()
     ));
-    let next_steps = if report.outgoing.as_copy {
+    let next_steps = if report.as_copy {
         "It is a copy, which can run beside the original cluster."
     } else {
         "Start it, then join new nodes with empty directories.\nDo not restore on the other nodes: each \
-         restore makes a separate cluster.\nKeep clients away until those nodes have joined: this one serves at \
-         once, with the only copy of the data."
+         restore makes a separate cluster."
     };
-    lines.push(next_steps.into());
+    lines.extend([next_steps, release::NEXT_STEP].map(String::from));
     lines.join("\n")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::offline::{BackupHead, Outgoing};
+    use crate::server::offline::BackupHead;
     use crate::types::{ClusterId, NodeId, parse};
 
     fn text_of_restore(taken_at: u64) -> String {
@@ -167,14 +172,8 @@ mod tests {
             next_sequences: Default::default(),
             age_limits: Vec::new(),
             keeps_history: false,
-            users: Vec::new(),
-            member_clusters: Vec::new(),
-            outgoing: Outgoing {
-                as_copy: false,
-                webhooks: vec![],
-                bridges: vec![],
-                schedules: vec![],
-            },
+            as_copy: false,
+            held: Default::default(),
         })
     }
 
@@ -185,10 +184,10 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_warns_of_further_restores_and_of_early_clients() {
+    fn a_restore_warns_of_further_restores_and_names_the_release() {
         let text = text_of_restore(0);
         assert!(text.contains("Do not restore on the other nodes"), "{text}");
-        assert!(text.contains("Keep clients away until"), "{text}");
+        assert!(text.contains("cluster release"), "{text}");
     }
 
     #[test]

@@ -69,6 +69,7 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let differences = answer.value.differences.iter();
     let differences: String =
         differences.map(|difference| warning(&difference.message, &difference.hint)).collect();
+    let held = if answer.value.held { hold() } else { String::new() };
     let disks = largest_channel(status).unwrap_or_default();
     let proxies = troubled_proxies(&answer.value);
     let schedules = stalled_schedules(&answer.value);
@@ -76,8 +77,14 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let builds: String = answer.value.key_index_builds.iter().map(key_index_build).collect();
     let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
     format!(
-        "{head}\n\n{nodes}{disks}{differences}{warnings}{stretched}{builds}{archives}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
+        "{head}\n\n{nodes}{held}{disks}{differences}{warnings}{stretched}{builds}{archives}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
     )
+}
+
+fn hold() -> String {
+    let message = "the cluster is held after a restore or a recovery: it refuses all users and member \
+                   clusters, and runs no webhook, schedule or bridge";
+    warning(message, concat!(advice!(cluster_release), " lists them, and lets them go on"))
 }
 
 /// While a node lacks disk space, a warning that names the channel with the most bytes.

@@ -70,6 +70,7 @@ mod cron;
 mod federation;
 mod forecast;
 mod given_values;
+mod hold;
 mod hosts;
 mod lane;
 mod level;

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::state_hash::{self, HashKind};
-use super::{Channel, Machine, Schedule, Target};
+use super::{Channel, Machine, Target};
 use crate::filter::Origin;
-use crate::types::{ClusterId, Name, ProxyId, QosKey, Rejection, Seq};
+use crate::types::{ClusterId, Name, QosKey, Rejection, Seq, Timestamp};
 
 /// A property by which a channel deletes its events when they are old.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -67,14 +67,6 @@ impl Machine {
         }
     }
 
-    /// Whether this cluster itself has accepted an event of a channel that still exists, besides `@system`.
-    pub fn has_own_events(&self) -> bool {
-        self.channels().any(|channel| {
-            let last = channel.next_seq().saturating_sub(1);
-            !channel.is_system() && last > 0 && channel.predecessor(last).is_none()
-        })
-    }
-
     /// Whether an earlier cluster accepted events of a channel that still exists.
     pub fn has_predecessor(&self) -> bool {
         self.channels().any(|channel| !channel.predecessors.is_empty())
@@ -92,7 +84,17 @@ impl Machine {
         limits.collect()
     }
 
-    /// Raises those limits as far as possible. Without `retention`, the default limits on a history's size
+    /// The channels whose whole history, or all of whose last events, are too old at the date `today`.
+    pub fn outdated_channels(&self, today: Timestamp) -> Vec<Name> {
+        let now = self.time_offset().log_time(today).max(self.stamp);
+        let is_outdated = |channel: &&Channel| {
+            !channel.is_system()
+                && (channel.is_all_history_old(now) || channel.are_all_last_events_old(now))
+        };
+        self.channels().filter(is_outdated).map(|channel| channel.name().clone()).collect()
+    }
+
+    /// Raises the limits on age as far as possible. Without `retention`, the default limits on a history's size
     /// would apply, so they are not removed.
     pub fn keep_history(&mut self) -> Result<(), Rejection> {
         let raised = |channel: &Channel| {
@@ -107,22 +109,15 @@ impl Machine {
         Ok(())
     }
 
-    /// Pauses the webhooks, schedules and bridges of the new cluster `cluster`, whose original still runs.
-    pub fn make_copy(&mut self, cluster: ClusterId) -> Result<(), Rejection> {
-        let webhooks: Vec<ProxyId> = self.webhooks.keys().copied().collect();
-        for proxy in webhooks {
-            self.suspend(&Target::Proxy(proxy), true)?;
-        }
+    /// Gives the bridges of the new cluster `cluster`, whose original still runs, an identity of their own.
+    /// The archives are the original's too.
+    pub fn make_copy(&mut self, cluster: ClusterId) {
         self.archives.clear();
-        self.recount_quotas();
-        self.schedules_mut().values_mut().for_each(Schedule::pause);
         for bridge in self.bridges.values_mut().map(Arc::make_mut) {
-            bridge.paused = true;
             // The tag names its proxies and lanes at the peer. Those of the old tag are the original's.
             bridge.spec.tag ^= cluster.0;
             bridge.import_bindings.clear();
             bridge.changes.unsent.clear();
         }
-        Ok(())
     }
 }

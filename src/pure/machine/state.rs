@@ -60,6 +60,8 @@ pub struct Machine {
     pub(super) archives: super::archives::Archives,
     /// The lanes whose events go to one proxy only. It may have lanes that have ended.
     pub(super) restricted_lanes: BTreeMap<LaneId, Name>,
+    /// Whether the cluster was restored or recovered, and waits for its release.
+    pub(super) is_held: bool,
     pub(super) level: ProtocolLevel,
     /// Derived. The machine for best-effort events opens no lanes, and counts none.
     pub(super) lane_counts: LaneCounts,
@@ -114,6 +116,7 @@ impl Machine {
             cancelled_jobs: BTreeMap::new(),
             archives: BTreeMap::new(),
             restricted_lanes: BTreeMap::new(),
+            is_held: false,
             level: ProtocolLevel::V12,
             lane_counts: LaneCounts::default(),
             names: BTreeMap::new(),
@@ -369,6 +372,7 @@ impl Machine {
             .chain(self.stack_trace_terms())
             .chain(self.cancelled_job_terms())
             .chain(self.archive_terms())
+            .chain(self.hold_term())
             .chain(self.restricted_lane_terms())
             .chain(self.time_offset_terms())
             .chain(clusters)

@@ -82,6 +82,7 @@ pub(super) enum HashKind {
     Erased = 108,
     IdContent = 125,
     FinishedSubject = 126,
+    ClusterHold = 135,
 }
 
 /// The most words in a numeric term.

@@ -90,6 +90,7 @@ pub fn run(context: &NodeContext, services: Arc<Services>) -> impl Future<Output
             ListenerConfig { requires: Requires::Nothing, ..context.client_listener(accept::HTTP) };
         local::network(name, port, Arc::new(Router(services.clone())))
     };
+    let (replica, admin) = (services.node.replica.clone(), services.admin_context.clone());
     let api = Api::new(api::Options {
         network: network("http"),
         sqs_network: network(api::sqs::NAME),
@@ -98,6 +99,8 @@ pub fn run(context: &NodeContext, services: Arc<Services>) -> impl Future<Output
         connections: services.access.connections.clone(),
         cluster: services.node.identity.cluster,
         version_max: config.protocol_version_max,
+        check_released: Box::new(move || admin.check_released()),
+        version_of_all: Box::new(move || replica.read(|machine| machine.level().version())),
         event_bytes_max: services.node.sessions.event_bytes_max,
         connections_max: context.http_connections_max(),
         without_token: without_token(config),

@@ -38,6 +38,9 @@ impl Services {
     ) -> Result<Client, Rejection> {
         let is_relayed = matches!(hello.service, Service::RelayData | Service::RelayAdmin);
         let acts_for_client = hello.service == Service::RelayData || hello.origin.is_some();
+        if hello.member.is_some() {
+            self.admin_context.check_released()?;
+        }
         let principal = match hello.member {
             Some(token) if is_relayed => {
                 self.admin_context.principal(&token).ok_or_else(unknown_member_cluster)

@@ -284,6 +284,8 @@ impl Services {
         let refused = self.node.replica.lacks_room().is_some();
         let help = "Whether this leader refuses publishes for want of disk space.";
         sample.gauge("publishes_refused", help, refused.into());
+        let help = "Whether the cluster was restored or recovered, and waits for its release.";
+        sample.gauge("cluster_held", help, self.admin_context.check_released().is_err().into());
         let slowed = self.node.replica.suppliers_slowed().as_secs_f64();
         let help = "Time in which this leader slowed the suppliers, so that a node caught up.";
         sample.counter("suppliers_slowed_seconds", help, slowed);

@@ -29,7 +29,8 @@ pub enum Mark {
     Copy,
     /// It has founded a cluster after it lost its disk.
     SecondCluster,
-    /// It was restored or recovered, and has given way to another cluster.
+    /// It was restored or recovered, and has given way to another cluster. Only releases up to 0.6.0 store
+    /// this mark, and they hold no cluster, so such a node would serve at once.
     OtherCluster,
     /// Its cluster has confirmed that it is no member.
     Removed,

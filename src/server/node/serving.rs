@@ -2,7 +2,7 @@
 //! down gracefully.
 //!
 //! ```text
-//! start:  rule out a copy and another cluster ─► accept connections ─► register (addresses, vote) ─► announce ready
+//! start:  rule out a copy ─► accept connections ─► register (addresses, vote) ─► announce ready
 //! stop:   stop accepting ─► end polls ─► record leases ─► transfer leadership ─► end sessions ─► close consensus and the log
 //! ```
 
@@ -19,8 +19,7 @@ use super::assembly::{self, BridgeAccess, Node};
 use super::context::{NodeContext, RunOutcome};
 use super::copy::{self, CopyCheck};
 use super::error::NodeError;
-use super::formation::restored::{RestoreCheck, Rival};
-use super::formation::second_cluster;
+use super::formation::{check_may_have_peers, second_cluster};
 use super::health::Health;
 use super::http::HealthSource;
 use super::join::{BOOTSTRAP_NODE, register, warn_of_other_clusters};
@@ -108,8 +107,6 @@ enum StopReason {
     Unlisted,
     /// It is the founder of a second cluster; the error if that could not be stored.
     SecondCluster(Result<(), NodeError>),
-    /// It was restored, and gives way to this other cluster.
-    GivesWay(Rival),
     /// It is a copy of another node, by this evidence.
     Copy(String),
     Failed,
@@ -177,6 +174,12 @@ impl RunningNode {
         let node = Node::start(options, storage, net.clone(), env.clone()).await?;
         let replica = node.replica.clone();
         let fresh = !replica.is_initialized().await;
+        if replica.members().len() > 1
+            && let Err(error) = check_may_have_peers(config)
+        {
+            replica.shutdown().await;
+            return Err(error);
+        }
         if fresh
             && (config.bootstrap || !context.settings.initial_cluster.is_empty())
             && identity.node == BOOTSTRAP_NODE
@@ -200,6 +203,7 @@ impl RunningNode {
         };
         let deployment = admin::Deployment {
             founders: context.settings.initial_cluster.clone(),
+            stays_alone: config.stays_alone(),
             advertise_host: context.settings.advertised_host(),
             event_bytes_max: Some(config.event_bytes_max.0 as usize),
             ..Default::default()
@@ -233,36 +237,6 @@ impl RunningNode {
         }
         let why = "starting: this node has a new address, and checks whether it is a copy";
         let check = self.copy_check(context);
-        let evidence = check.before_move(&self.replica, &self.health);
-        self.refuse_while_checking(context, listeners, why, Mark::Copy, Box::pin(evidence)).await
-    }
-
-    /// Checks that a restored node has no rival, and refuses clients meanwhile. Returns how the run ends
-    /// if the node must not serve.
-    pub async fn rule_out_other_cluster(
-        &self,
-        context: &NodeContext,
-        listeners: &Sockets,
-    ) -> Result<Option<RunOutcome>, NodeError> {
-        let Some(check) = RestoreCheck::of(context, &self.replica, self.services.node.identity)
-        else {
-            return Ok(None);
-        };
-        let why = "starting: this node was restored or recovered, and checks whether its peers serve \
-                   another cluster";
-        let evidence = Box::pin(check.before_service(self.is_first_start));
-        self.refuse_while_checking(context, listeners, why, Mark::OtherCluster, evidence).await
-    }
-
-    /// Refuses all requests until `evidence` completes, and stores `mark` if there is some.
-    async fn refuse_while_checking(
-        &self,
-        context: &NodeContext,
-        listeners: &Sockets,
-        why: &str,
-        mark: Mark,
-        evidence: BoxFuture<'_, Option<String>>,
-    ) -> Result<Option<RunOutcome>, NodeError> {
         self.health.set_unavailable(why);
         let router = unavailable_router(
             Rejection::new(Code::NoLeader, why).hint("use another node"),
@@ -274,11 +248,11 @@ impl RunningNode {
         let mut stopping = context.stopping.clone();
         let evidence = tokio::select! { biased;
             _ = stopping.wait_for(|stop| *stop) => return Ok(Some(RunOutcome::Stopped)),
-            evidence = evidence => evidence,
+            evidence = Box::pin(check.before_move(&self.replica, &self.health)) => evidence,
             never = answering => match never {},
         };
         match evidence {
-            Some(evidence) => mark.store(context, &evidence).await.map(Some),
+            Some(evidence) => Mark::Copy.store(context, &evidence).await.map(Some),
             None => Ok(None),
         }
     }
@@ -423,11 +397,6 @@ impl RunningNode {
         match reason {
             StopReason::Requested => Ok(RunOutcome::Stopped),
             StopReason::SecondCluster(stored) => stored.map(|()| RunOutcome::Restart),
-            // The node may have acknowledged its first event while it stopped.
-            StopReason::GivesWay(rival) if !rival.displaces(&self.replica) => {
-                Ok(RunOutcome::Restart)
-            }
-            StopReason::GivesWay(rival) => Mark::OtherCluster.store(context, &rival.evidence).await,
             StopReason::Copy(evidence) => Mark::Copy.store(context, &evidence).await,
             StopReason::Left | StopReason::Removed | StopReason::Unlisted => {
                 end_membership(context, self.member.id, &reason, &announce).await
@@ -463,12 +432,6 @@ impl RunningNode {
         let mut second_cluster = std::pin::pin!(second_cluster::detect(context, &self.replica));
         let check = self.copy_check(context);
         let mut copied = Box::pin(check.while_unreached(&self.replica));
-        let mut giving_way = Box::pin(async {
-            match RestoreCheck::of(context, &self.replica, self.services.node.identity) {
-                Some(check) => check.in_service().await,
-                None => std::future::pending().await,
-            }
-        });
         let mut confirming = Box::pin(self.services.admin_context.confirm_members());
         let mut explaining = std::pin::pin!(async {
             warn_of_other_clusters(context, self.services.node.identity.cluster).await;
@@ -498,7 +461,6 @@ impl RunningNode {
                 }
                 reason = &mut registering => return reason,
                 stored = &mut second_cluster => return StopReason::SecondCluster(stored),
-                rival = &mut giving_way => return StopReason::GivesWay(rival),
                 evidence = &mut copied => return StopReason::Copy(evidence),
                 never = &mut confirming => match never {},
                 never = &mut explaining => match never {},

@@ -1,11 +1,10 @@
-//! A restored cluster beside its original: webhooks, and the imports of bridges.
+//! A restored cluster beside its original: the imports of bridges.
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::bridge::{caught_up, until_bridge};
-use crate::support::{Cluster, both, cluster, clusters};
-use crate::webhooks::receiver::Receiver;
+use crate::support::{Cluster, both, clusters};
 
 /// Makes a backup, and returns its path.
 pub async fn back_up(cluster: &Cluster) -> String {
@@ -13,8 +12,15 @@ pub async fn back_up(cluster: &Cluster) -> String {
     saved[0]["file"].as_str().expect("a path").into()
 }
 
-/// Starts the only node of `cluster` on a restored backup, and returns the report.
+/// Like [`restore_held`], and releases the cluster.
 pub async fn restore_into(cluster: &mut Cluster, file: &str, flags: &[&str]) -> Value {
+    let report = restore_held(cluster, file, flags).await;
+    cluster.lines(&["cluster", "release", "--yes"]).await;
+    report
+}
+
+/// Starts the only node of `cluster` on a restored backup, and returns the report.
+pub async fn restore_held(cluster: &mut Cluster, file: &str, flags: &[&str]) -> Value {
     let dir = format!("{file}.restored");
     let report =
         cluster.lines(&[&["restore", file, "--data-dir", &dir], flags].concat()).await.remove(0);
@@ -42,56 +48,16 @@ async fn hub_original_and_copy(flags: &[&str]) -> [Cluster; 3] {
     original.lines(&["bridge", "add", "hq", "--to", &hub.servers(), "--import", "default"]).await;
     until_importing(&original).await;
     let report = restore_into(&mut copy, &back_up(&original).await, flags).await;
-    let bridge = json!({"name": "hq", "servers": [hub.servers()], "paused": !flags.is_empty()});
+    let bridge = json!({"name": "hq", "servers": [hub.servers()], "paused": false});
     assert_eq!(report["bridges"], json!([bridge]));
     [hub, original, copy]
 }
 
 #[tokio::test]
-async fn the_reports_name_webhooks_and_a_copy_posts_only_when_resumed() {
-    let mut cluster = cluster(1, &["--webhook-allow", "127.0.0.1"]).await;
-    let receiver = Receiver::accepting().await;
-    let origin = format!("http://127.0.0.1:{}", receiver.port);
-    cluster
-        .lines(&["proxy", "create", "default", "hook", "--webhook", &format!("{origin}/secret")])
-        .await;
-    let file = back_up(&cluster).await;
-    let old = cluster.local.nodes[0].data_dir.display().to_string();
-    let report = restore_into(&mut cluster, &file, &["--as-copy"]).await;
-    let webhook =
-        json!({"channel": "default", "proxy": "hook", "url": origin, "pending": 0, "paused": true});
-    assert_eq!(report["webhooks"], json!([webhook]));
-
-    let other = cluster.path("other").display().to_string();
-    for words in [&["restore", &file, "--data-dir", &other][..], &["recover", &old, "--dry-run"]] {
-        let text = both(&cluster.run(words).await);
-        let line = format!("default hook to {origin}, 0 pending: posts as soon as the node starts");
-        assert!(text.contains(&line) && text.contains("--as-copy"), "{text}");
-    }
-    let refusal = both(&cluster.run(&["recover", &old, "--as-copy"]).await);
-    assert!(refusal.contains("only one of the copies"), "{refusal}");
-    cluster.lines(&["recover", &old, "--as-copy", "--yes-data-may-be-lost"]).await;
-    let recovered = cluster.lines(&["recover", &old, "--dry-run"]).await;
-    assert_eq!(recovered[0]["webhooks"], report["webhooks"]);
-
-    // A webhook that is made later shows that the paused one had the time to post.
-    cluster.lines(&["pub", "default", "trial"]).await;
-    let own = Receiver::accepting().await;
-    cluster
-        .lines(&["proxy", "create", "default", "own", "--from", "all", "--webhook", &own.url])
-        .await;
-    own.after(1).await;
-    assert_eq!(receiver.posts().len(), 0);
-    cluster.lines(&["proxy", "resume", "default", "hook"]).await;
-    receiver.after(1).await;
-}
-
-#[tokio::test]
 async fn a_copy_imports_through_proxies_of_its_own() {
     let [hub, original, copy] = hub_original_and_copy(&["--as-copy"]).await;
-    until_bridge(&copy, "it is paused", |b| b["state"] == "paused").await;
+    until_bridge(&copy, "it waits for a reseed", |b| b["state"] == "replaced").await;
     copy.lines(&["bridge", "reseed", "hq"]).await;
-    copy.lines(&["bridge", "resume", "hq"]).await;
     assert_eq!(until_bridge(&copy, "it runs", caught_up).await["proxies_lost"], 0);
     hub.lines(&["pub", "default", "--count", "20"]).await;
     until_accepted(&copy, 20).await;

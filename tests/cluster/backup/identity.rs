@@ -56,6 +56,7 @@ async fn every_way_out_keeps_the_ids_through_two_restores_and_a_recovery() {
             let dir = cluster.local.nodes[0].data_dir.display().to_string();
             cluster.lines(&["recover", &dir, "--yes-data-may-be-lost"]).await;
             cluster.local.nodes[0].restart().await.expect("start");
+            cluster.lines(&["cluster", "release", "--yes"]).await;
         }
     }
     let wanted: Vec<Value> = first.iter().map(|post| post.json()).collect();

@@ -20,6 +20,8 @@ pub enum Cause {
     IdConflict { seq: u64 },
     /// An operator has closed the connection.
     ClosedByOperator,
+    /// The cluster was restored or recovered, and no operator has released it yet.
+    Held,
     /// The user `name` does not exist.
     UnknownUser { name: Name },
     /// The user `name` already exists.
@@ -98,6 +100,13 @@ impl Cause {
                 "the change needs consent: ".into(),
                 "if you mean it, pass --yes; over HTTP and in a client package, set accept_losses"
                     .into(),
+            ),
+            // Clients keep trying after this code, and so get through after the release.
+            Cause::Held => (
+                Code::NoLeader,
+                "the cluster is held after a restore or a recovery, until an operator releases it"
+                    .into(),
+                format!("with the nodes' client token, run {}", advice_text!(cluster_release)),
             ),
             Cause::UnknownUser { name } => (
                 Code::BadRequest,

@@ -41,7 +41,7 @@ impl From<Encoded> for Rejection {
 }
 
 fn cause_of(code: Code, message: &str, hint: &str) -> Option<Cause> {
-    let mut candidates = vec![Cause::ClosedByOperator, Cause::NeedsConsent];
+    let mut candidates = vec![Cause::ClosedByOperator, Cause::NeedsConsent, Cause::Held];
     if let Some((name, rest)) = quoted(message, '\'')
         && let Ok(name) = Name::try_from(name.to_string())
     {

@@ -47,6 +47,7 @@ impl<N: Net> AdminClient<N> {
             stalled_schedules,
             troubled_proxies: overview.troubled_proxies,
             troubled_proxy_count: overview.totals.troubled_proxies,
+            held: overview.held,
             archives: overview.archives,
             key_index_builds: nodes.key_index_builds,
         }))

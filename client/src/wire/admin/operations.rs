@@ -1026,4 +1026,13 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
         outcome: Some(Dropped(answer.value.erased + answer.value.dead_letters)), draft: None,
         handler: call.changed(admin.erase_events(caller, channel, erasure, dry_run, cursor).await)
     }
+
+    /// Ends the hold on a restored or recovered cluster, and lists the users and the outgoing work that then go
+    /// on. With `dry_run`, it only lists them. It succeeds if the cluster is not held.
+    pub fn release_cluster(dry_run: bool) -> Answer<ClusterRelease> = ReleaseCluster {
+        kind: Idempotent, on: Leader, since: Some(($crate::wire::features::HOLD, "releasing a cluster")),
+        needs: Operator, record: performed(Other("hold"), "removed", None, &"hold").filter(|_| !dry_run),
+        outcome: Some(Changed(answer.value.released)), draft: None,
+        handler: call.changed(admin.release_cluster(dry_run).await)
+    }
 }}}

@@ -94,6 +94,9 @@ pub struct Overview {
     /// The archives, by URL. Empty without the role `monitor`.
     #[serde(default)]
     pub archives: Vec<super::ArchiveReport>,
+    /// Whether the cluster was restored or recovered, and waits for its release.
+    #[serde(default)]
+    pub held: bool,
     /// Why the leader refuses the publishes of all persistent channels, while it does.
     #[serde(default)]
     pub publishes_refused: Option<String>,
@@ -116,11 +119,6 @@ pub struct Overview {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compared: Option<ComparedValues>,
-    /// For restored nodes: whether the cluster has accepted events since it was founded or restored.
-    /// Absent over HTTP.
-    #[doc(hidden)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub has_own_events: Option<bool>,
 }
 
 /// The mean rates of an interval, and the backlog at its end.

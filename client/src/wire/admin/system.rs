@@ -51,6 +51,9 @@ pub struct StatusReport {
     /// How many such proxies there are.
     #[serde(default)]
     pub troubled_proxy_count: u64,
+    /// Whether the cluster was restored or recovered, and waits for its release. False in a stale answer.
+    #[serde(default)]
+    pub held: bool,
     /// The archives, by URL. Empty in a stale answer.
     #[serde(default)]
     pub archives: Vec<super::ArchiveReport>,

@@ -108,6 +108,11 @@ impl Machine {
         replies
     }
 
+    /// Runs a command that is in no log, on the state that a restore or a recovery is about to write.
+    pub(super) fn run_offline(&mut self, command: &Command) -> Answer {
+        self.run(LogPosition { index: self.applied, command: 0, event: 0 }, command)
+    }
+
     /// Runs a command, unless a rule that holds for several kinds of commands refuses it.
     fn run(&mut self, place: LogPosition, command: &Command) -> Answer {
         self.check_protection(command)?;

@@ -612,6 +612,11 @@ impl Channel {
         self.expire_last(now, EXPIRED_PER_SWEEP);
     }
 
+    /// Whether it has a history, and all of that is too old.
+    pub(super) fn is_all_history_old(&self, now: Timestamp) -> bool {
+        self.slots.is_all_old(&self.admission.history, now)
+    }
+
     /// Whether some of its history or a last event is too old, or dedup keys are to be forgotten.
     pub fn has_old_history(&self, now: Timestamp) -> bool {
         self.slots.has_old(&self.admission.history, now)

@@ -356,6 +356,14 @@ impl Channel {
         std::iter::successors(self.expired_last(now), next).count() as u64
     }
 
+    /// Whether it keeps last events, and all of them are beyond `keep_last_age`.
+    pub(in crate::machine) fn are_all_last_events_old(&self, now: Timestamp) -> bool {
+        let next = |seq: &Seq| self.expired_last_from(seq + 1, now);
+        let newest_old = std::iter::successors(self.expired_last(now), next).last();
+        self.keeps_last()
+            && newest_old.is_some_and(|seq| self.next_last_of_subject(seq + 1).is_none())
+    }
+
     fn expired_last_from(&self, from: Seq, now: Timestamp) -> Option<Seq> {
         let age_ms = self.setting(QosKey::KEEP_LAST_AGE);
         if self.keeps_last() && age_ms == 0 {

@@ -623,6 +623,8 @@ pub enum Command {
     },
     /// From here on, older commands have the effects of protocol version 19.
     BeginProtocol19,
+    /// Ends the hold on a restored or recovered cluster, if there is one.
+    ReleaseHold,
 }
 }
 

@@ -321,4 +321,11 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &DuplicateSection::of(machine)),
         read: |machine, rest| take::<DuplicateSection>(rest)?.restore(machine),
     },
+    // Whether the cluster is held.
+    Section {
+        version: 42,
+        is_needed: Machine::is_held,
+        write: |machine, out| put(out, &machine.is_held),
+        read: |machine, rest| take(rest).map(|read| machine.is_held = read),
+    },
 ];

@@ -51,7 +51,7 @@ fn archives_are_limited_and_a_copy_has_none() {
     assert_eq!(world.apply(Command::ForgetArchive { url: "more".into() }), Err(Code::BadRequest));
     world.apply(Command::ForgetArchive { url: "0".into() }).unwrap();
     world.apply(note("more", 1, None)).unwrap();
-    world.machine.make_copy(ClusterId(2)).unwrap();
+    world.machine.make_copy(ClusterId(2));
     assert_eq!(world.machine.archives().count(), 0);
 }
 

@@ -1,9 +1,10 @@
-//! The predecessors of a restored cluster.
+//! The predecessors, the hold and the old history of a restored cluster.
 
+use super::batch;
 use super::filters::World;
 use super::stored::sample;
-use crate::machine::Machine;
-use crate::types::{ChannelId, ClusterId};
+use crate::machine::{Command, Machine, ProtocolLevel, Reply, Target};
+use crate::types::{Cause, ChannelId, ClusterId, Name, QosKey, Timestamp};
 
 #[test]
 fn the_stored_snapshot_names_the_cluster_that_accepted_each_event() {
@@ -25,4 +26,44 @@ fn the_stored_snapshot_names_the_cluster_that_accepted_each_event() {
     let clusters = [1, 2, 3, 4].map(|seq| channel.predecessor(seq).map(|cluster| cluster.0));
     assert_eq!(clusters, [Some(7), Some(7), Some(9), None]);
     assert_eq!(stored[4], 18);
+}
+
+#[test]
+fn a_hold_begins_level_19_as_its_command_does_and_lasts_until_the_release() {
+    let (mut held, mut upgraded) = (World::new(None), World::new(None));
+    held.machine.hold_cluster().unwrap();
+    assert_eq!(held.machine.level(), ProtocolLevel::V19);
+    assert_eq!(held.machine.check_released().unwrap_err().cause(), Some(&Cause::Held));
+    let decoded = Machine::decode(&held.machine.encode()).unwrap();
+    assert!(decoded.is_held());
+    assert_eq!(decoded.hash(), held.machine.hash());
+
+    held.apply(Command::Checkpoint).unwrap();
+    upgraded.apply(Command::BeginProtocol19).unwrap();
+    assert_ne!(held.machine.hash(), upgraded.machine.hash());
+    for _ in 0..2 {
+        for world in [&mut held, &mut upgraded] {
+            assert_eq!(world.apply(Command::ReleaseHold), Ok(Reply::Done));
+            assert_eq!(world.machine.check_released(), Ok(()));
+        }
+        assert_eq!(held.machine.hash(), upgraded.machine.hash());
+    }
+    assert!(!Machine::decode(&held.machine.encode()).unwrap().is_held());
+}
+
+#[test]
+fn a_channel_is_outdated_once_its_newest_event_is_too_old() {
+    let mut world = World::new(None);
+    let at = |ms| Timestamp(0).plus_millis(ms);
+    let settings = vec![(QosKey::RETENTION, Some(10_000))];
+    world.apply(Command::ChangeQos { target: Target::Channel(ChannelId(2)), settings }).unwrap();
+    assert!(world.machine.outdated_channels(at(99_000)).is_empty(), "it has no history");
+    world.publish(1);
+    let later = batch(world.machine.tenure(), at(5000), vec![Command::Checkpoint]);
+    world.machine.apply_batch(world.machine.applied() + 1, &later);
+    world.publish(1);
+    assert!(world.machine.outdated_channels(at(14_999)).is_empty());
+    assert_eq!(world.machine.outdated_channels(at(15_000)), [Name::new("c").unwrap()]);
+    world.machine.keep_history().unwrap();
+    assert!(world.machine.outdated_channels(at(15_000)).is_empty());
 }

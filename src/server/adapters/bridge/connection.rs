@@ -17,7 +17,7 @@ use crate::client::{
     AdminClient, AdminError, Backoff, Client, ConnectionEvent, Options, SubscribeOptions,
 };
 use crate::core::delivery::Cluster;
-use crate::core::machine::{Bridge, Command};
+use crate::core::machine::{Bridge, Command, Machine};
 use crate::support::env::Runtime;
 use crate::support::log::debug;
 use crate::support::planted::{Bug, planted};
@@ -41,7 +41,7 @@ const DOUBLINGS_MAX: u32 = 3;
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// How often the peer is asked for the ledgers of the imports.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// How often a standby checks the primary's connection.
+/// How often a standby checks the primary's connection, and a held bridge the hold.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// See [`limits::STANDBY_AFTER_MS`].
 const STANDBY_AFTER: Duration = Duration::from_millis(limits::STANDBY_AFTER_MS);
@@ -71,6 +71,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
 
     async fn keep_connected(&self) {
         self.start_import_lag();
+        self.wait_for_release().await;
         if self.bridge.is_paused() {
             self.status.link(BridgeState::Paused, None);
             // The report of a copy would replace the original's at the peer, or bind its token.
@@ -97,6 +98,19 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             };
             self.status.link(state, Some(message));
             self.pause(&mut attempt, began + patience).await;
+        }
+    }
+
+    /// Dials nobody while the cluster is held.
+    async fn wait_for_release(&self) {
+        let check = || self.node.cluster.read(Machine::check_released);
+        let Err(held) = check() else { return };
+        match self.bridge.is_paused() {
+            true => self.status.link(BridgeState::Paused, None),
+            false => self.status.link(BridgeState::Connecting, Some(held.message)),
+        }
+        while check().is_err() {
+            self.node.env.sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -72,9 +72,9 @@ struct LostEvents {
 /// List events, or follow them live
 ///
 /// A page ends with the event that brings it to 1 MiB. With `Accept: text/event-stream` the answer is a
-/// stream of server-sent events instead: each message has the sequence as `id` and an element of `events`
+/// stream of server-sent events instead: each message has its position as `id` and an element of `events`
 /// as `data`. The event `position` has the id to resume from, `gap` names sequences that are no longer
-/// retained, `start_gap` says that events from the time in `from` on may no longer be retained,
+/// retained, or with `stale_id` those that a restored cluster or a new channel uses again, `start_gap` says that events from the time in `from` on may no longer be retained,
 /// `filter_errors` counts failures of the filter, `warning` is an element of `warnings`, and `end` has the
 /// error that ends the stream, or `{}` at `until`. A stream's token may also be the parameter `access_token`.
 #[utoipa::path(
@@ -95,7 +95,7 @@ struct LostEvents {
         ("type" = Option<Vec<String>>, Query, description = "Patterns of event types, such as `order.*`"),
         ("filter" = Option<String>, Query, example = "region = 'eu'", description =
             "An expression in CloudEvents SQL"),
-        ("Last-Event-ID" = Option<String>, Header, description = "Resumes a stream after this sequence"),
+        ("Last-Event-ID" = Option<String>, Header, description = "Resumes a stream after the message with this `id`, or after a sequence"),
         ("Prefer" = Option<String>, Header, nullable = false, example = "keep-alive=2", description =
             "`keep-alive=SECONDS`: an idle stream gets a comment at this interval, from 1 to 30 (the default)"),
     ),

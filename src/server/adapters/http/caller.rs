@@ -94,6 +94,11 @@ impl Caller {
     ) -> Result<Caller, ApiError> {
         let peer = parts.extensions.get::<Arc<Peer>>().cloned();
         let peer = peer.ok_or_else(|| ApiError::malformed("the request has no connection"))?;
+        // `/metrics` does not come this way, so a monitor can raise the alert about the hold.
+        let is_root = |token| api.options().authenticator.is_root(token);
+        if token.is_some_and(|token| TokenDigest::of_user(token).is_some() && !is_root(token)) {
+            (api.options().check_released)()?;
+        }
         let stopping = api.0.stopping.subscribe();
         if *stopping.borrow() {
             return Err(stopped().into());

@@ -113,6 +113,10 @@ pub struct Options {
     pub cluster: ClusterId,
     /// The newest protocol version that the node speaks.
     pub version_max: u16,
+    /// Refuses while the cluster is held.
+    pub check_released: Box<dyn Fn() -> Result<(), Rejection> + Send + Sync>,
+    /// Returns a protocol version that all nodes speak, and will go on speaking.
+    pub version_of_all: Box<dyn Fn() -> u16 + Send + Sync>,
     /// The node's limit on the size of one event.
     pub event_bytes_max: usize,
     /// Limit on connections that have been authenticated.

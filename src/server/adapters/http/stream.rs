@@ -1,5 +1,6 @@
 //! A channel's events as a live stream of server-sent events. Each stream is a plain subscriber.
 
+mod id;
 mod text;
 
 use std::convert::Infallible;
@@ -14,6 +15,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
+use self::id::MessageId;
 use self::text::Text;
 use super::accounts::ConsumerPlace;
 use super::browse::selection::Selection;
@@ -27,8 +29,9 @@ use super::{ApiError, Caller, limits};
 use crate::client::{Delivery, SubscribeOptions, Subscriber};
 use crate::core::filter::Origin;
 use crate::support::reports::{Until, start_warnings};
-use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, Start};
+use crate::types::{ChannelId, ClusterId, Code, Name, Rejection, Seq, SeqRange, Start};
 use crate::wire::admin::EventQuery;
+use crate::wire::features;
 
 /// A stream without events gets a comment at this interval, which keeps load balancers from closing it.
 /// A reader may ask for a shorter one, to notice sooner that its node hangs.
@@ -49,7 +52,8 @@ pub async fn open(
     mut warnings: Warnings,
     headers: &HeaderMap,
 ) -> Result<Response, ApiError> {
-    let seen = last_event_id(headers)?.or(match selection.from {
+    let last_id = last_event_id(headers)?;
+    let seen = last_id.map(|id| id.seq).or(match selection.from {
         Some(start @ Start::Seq(seq)) if start.last_count().is_none() => seq.checked_sub(1),
         _ => None,
     });
@@ -61,6 +65,8 @@ pub async fn open(
     }
     let left = selection.max.unwrap_or(u64::MAX);
     let begin = async {
+        let checked = check_id(&caller, &channel, last_id).await?;
+        let seen = checked.and_then(|checked| checked.gap).map(|gap| gap.first - 1).or(seen);
         let end = selection.until;
         let options = options(selection, seen);
         let (subscriber, place) = attach(&caller, &channel, options.clone(), seen).await?;
@@ -71,21 +77,27 @@ pub async fn open(
         // After the attach, so that no event can go unreported in between.
         let has_start_gap =
             seen.is_none() && may_lack_start(&caller, &channel, options.from).await?;
-        Ok::<_, ApiError>((subscriber, place, until.map(Box::new), has_start_gap))
+        Ok::<_, ApiError>((subscriber, place, until.map(Box::new), has_start_gap, checked, seen))
     };
-    let (subscriber, place, until, has_start_gap) = tokio::select! { biased;
+    let (subscriber, place, until, has_start_gap, checked, seen) = tokio::select! { biased;
         reason = caller.ended() => return Err(reason.into()),
         begun = Box::pin(begin) => begun?,
     };
     let end = until.as_ref().map(|until| [("aqueduct-until", until.position())]);
-    let id = subscriber.channel_id().unwrap_or_default();
-    let origin = Origin::new(caller.api().options().cluster, &channel, id);
+    // If the channel was made again since the check, the stream ends as it does at any later removal.
+    let id = checked.map(|checked| checked.channel).or(subscriber.channel_id()).unwrap_or_default();
+    let node = caller.api().options();
+    let origin = Origin::new(node.cluster, &channel, id);
+    let names_place = features::STREAM_IDS.is_in((node.version_of_all)());
+    let id_place = names_place.then_some((node.cluster, id));
     let keep_alive_every = keep_alive_interval(headers);
     let mut feed = Feed {
         subscriber,
         channel_id: id,
+        id_place,
         origin,
         seen,
+        stale: checked.and_then(|checked| checked.gap),
         has_start_gap,
         left,
         until,
@@ -104,7 +116,7 @@ pub async fn open(
         if let Some(reason) = reason {
             let mut text = Text::default();
             // A reader resumes after the last id, and so would skip the first events of a new channel.
-            let id = (reason.code == Code::UnknownChannel).then_some(0);
+            let id = (reason.code == Code::UnknownChannel).then_some(MessageId::bare(0));
             text.message(Some("end"), id, &ErrorBody { error: reason.into() });
             let _ = sender.send_timeout(text.into_bytes(), FAREWELL_MAX).await;
         }
@@ -125,13 +137,37 @@ fn keep_alive_interval(headers: &HeaderMap) -> Duration {
     wanted.min(KEEP_ALIVE_EVERY)
 }
 
-fn last_event_id(headers: &HeaderMap) -> Result<Option<Seq>, ApiError> {
+fn last_event_id(headers: &HeaderMap) -> Result<Option<MessageId>, ApiError> {
     let text = headers.get("last-event-id").map(|value| String::from_utf8_lossy(value.as_bytes()));
     let Some(text) = text.filter(|text| !text.trim().is_empty()) else { return Ok(None) };
-    text.trim().parse().map(Some).map_err(|_| {
-        ApiError::malformed(format!("the Last-Event-ID '{text}' is not a sequence"))
+    MessageId::parse(text.trim()).map(Some).ok_or_else(|| {
+        ApiError::malformed(format!("the Last-Event-ID '{text}' is neither an id nor a sequence"))
             .hint("send the `id` of the last message, or leave the header out")
     })
+}
+
+/// What an id means in the channel that has its name now.
+#[derive(Clone, Copy)]
+struct CheckedId {
+    channel: ChannelId,
+    /// If the id is stale: the sequences that the reader has passed, but which stand for other events here.
+    gap: Option<SeqRange>,
+}
+
+/// `None` unless the id names its cluster and channel.
+async fn check_id(
+    caller: &Caller,
+    channel: &Name,
+    id: Option<MessageId>,
+) -> Result<Option<CheckedId>, ApiError> {
+    let Some(id) = id.filter(|id| id.place.is_some()) else { return Ok(None) };
+    let mut query = EventQuery::default();
+    (query.from, query.max) = (Start::New, Some(0));
+    let page = caller.admin().events(channel, &query).await?.value;
+    let shared =
+        id.stale_after((caller.api().options().cluster, page.channel_id), &page.predecessors);
+    let gap = shared.map(|last| SeqRange { first: last + 1, last: id.seq.max(last + 1) });
+    Ok(Some(CheckedId { channel: page.channel_id, gap }))
 }
 
 /// The options of every consumer that a stream attaches.
@@ -192,10 +228,14 @@ async fn may_lack_start(caller: &Caller, channel: &Name, start: Start) -> Result
 struct Feed {
     subscriber: Subscriber,
     channel_id: ChannelId,
+    /// What its ids name besides the sequence. `None` while a node may be too old to read that.
+    id_place: Option<(ClusterId, ChannelId)>,
     /// The default `source` of the events.
     origin: Origin,
     /// The position that the reader resumes after.
     seen: Option<Seq>,
+    /// The gap of a reader whose id was stale.
+    stale: Option<SeqRange>,
     /// Whether events from the start's time on may be gone.
     has_start_gap: bool,
     /// The events that are still wanted.
@@ -220,6 +260,10 @@ impl Feed {
         if self.has_start_gap {
             text.message(Some("start_gap"), None, &json!({}));
         }
+        if let Some(SeqRange { first, last }) = self.stale {
+            let gap = json!({ "first": first, "last": last, "stale_id": true });
+            text.message(Some("gap"), self.id(), &gap);
+        }
         self.keep_alive(&mut text);
         while sender.send_timeout(text.into_bytes(), STALL_MAX).await.is_ok() && self.left > 0 {
             text = Text::default();
@@ -234,6 +278,11 @@ impl Feed {
             }
         }
         Ok(())
+    }
+
+    /// The id of the reader's position.
+    fn id(&self) -> Option<MessageId> {
+        self.seen.map(|seq| MessageId { place: self.id_place, seq })
     }
 
     /// Waits for something to send, and adds it. Returns whether the stream has reached its end.
@@ -271,7 +320,7 @@ impl Feed {
         self.seen = moved.or(self.seen);
         match moved {
             // Libraries drop an id that comes without data, or hand it on as an empty message.
-            Some(seq) => text.message(Some("position"), moved, &json!({ "after": seq })),
+            Some(seq) => text.message(Some("position"), self.id(), &json!({ "after": seq })),
             None => text.keep_alive(),
         }
     }
@@ -304,7 +353,7 @@ impl Feed {
             (CloudEvent::new(&event, seq, self.origin.source(seq)), dead_letter.map(|l| *l));
         text.message(
             None,
-            self.seen,
+            self.id(),
             &ListedEvent { seq, dead_letter, event, accepted_us: accepted.0 },
         );
     }
@@ -315,6 +364,6 @@ impl Feed {
             return;
         }
         self.seen = self.seen.max(Some(last));
-        text.message(Some("gap"), self.seen, &json!({ "first": first, "last": last }));
+        text.message(Some("gap"), self.id(), &json!({ "first": first, "last": last }));
     }
 }

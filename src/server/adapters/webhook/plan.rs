@@ -78,5 +78,5 @@ fn obstacle(
         return Some(format!("its owner '{}' may not consume from the channel", webhook.owner));
     }
     let allowed = policy.allow.check_host(webhook.url.host(), webhook.url.port());
-    allowed.err().map(|refusal| refusal.message)
+    allowed.err().or_else(|| machine.check_released().err()).map(|refusal| refusal.message)
 }

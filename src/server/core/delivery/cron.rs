@@ -118,7 +118,10 @@ impl<C: Cluster, E: Runtime> Timer<C, E> {
             if schedule.next.is_none_or(|next| next > now) {
                 continue;
             }
-            if let Some(blocked) =
+            if let Err(held) = machine.check_released() {
+                let blocked = Blocked { due: schedule.next, reason: held.message, retry_at: now };
+                self.blocked.insert(schedule.revision, blocked);
+            } else if let Some(blocked) =
                 Blocked::find(&earlier, schedule).filter(|blocked| blocked.retry_at > now)
             {
                 self.blocked.insert(schedule.revision, blocked.clone());

@@ -14,7 +14,7 @@ use crate::types::{ChannelId, LaneId, ProxyId, Timestamp, limits};
 pub(super) struct Sweep {
     lanes_due: Timestamp,
     channels_due: Timestamp,
-    /// The start of the tenure. Any proxy may have been in use until then.
+    /// The start of the tenure, or the end of a hold. Any proxy may have been in use until then.
     began: Timestamp,
     /// When each proxy that can expire was last seen with a consumer.
     seen: BTreeMap<ProxyId, Timestamp>,
@@ -62,7 +62,13 @@ impl Sweep {
             self.seen.retain(|id, _| may_expire(id));
             self.seen.extend(active.iter().filter(|id| may_expire(id)).map(|id| (*id, now)));
             commands.extend(self.mark_active(machines.replicated(), &active, now));
-            commands.extend(self.expire_proxies(machines.replicated(), now));
+            // The hold keeps consumers away, so their absence says nothing.
+            if machines.replicated().is_held() {
+                self.began = now;
+                self.seen.clear();
+            } else {
+                commands.extend(self.expire_proxies(machines.replicated(), now));
+            }
         }
         commands
     }

@@ -10,7 +10,7 @@
 //! single member whose node id the old cluster never assigned. Its state is one snapshot. That
 //! snapshot ends with a new entry: a configuration of that member alone, one index and one term
 //! past everything found. Handshakes and logs therefore cannot confuse the old cluster with the new
-//! one.
+//! one. The new cluster is held until an operator releases it.
 
 mod archive;
 mod archive_piece;
@@ -19,7 +19,7 @@ mod backup;
 mod dump;
 #[cfg(fuzzing)]
 pub mod fuzz;
-mod outgoing;
+mod held;
 mod recover;
 mod reinit;
 mod replay;
@@ -39,7 +39,7 @@ pub use dump::{
     DumpedRegisters, DumpedSegment, DumpedSnapshot, DumpedState, DumpedStore, LogFilter, LogItem,
     dump_log, dump_store,
 };
-pub use outgoing::Outgoing;
+pub use held::held_in;
 pub use recover::recover_as;
 pub use recover::{
     Destination, LogExtent, LostEvents, RecoveredChannel, Recovery, SourceNode, recover,

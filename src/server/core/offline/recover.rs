@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::OfflineError;
-use super::outgoing::Outgoing;
+use super::held::held_in;
 use super::reinit::{FirstMember, NewCluster};
 use super::replay::{ReplayedState, replay_state};
 use crate::core::consensus::Member;
@@ -17,6 +17,7 @@ use crate::core::storage::{
 };
 use crate::support::env::disk::{Disk, RealDisk};
 use crate::types::{ClusterId, NodeId, SeqRanges, Timestamp};
+use crate::wire::admin::Held;
 
 /// Where the new directory goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,7 +116,7 @@ pub fn recover_as(
     dir: &Path,
     target: &Destination,
     cluster: NewCluster,
-) -> Result<(Recovery, Outgoing, Timestamp), OfflineError> {
+) -> Result<(Recovery, Held, Timestamp), OfflineError> {
     if *target != Destination::Nowhere {
         finish_moving(dir)?;
     }
@@ -127,7 +128,7 @@ pub fn recover_as(
         let disk = disk.map_err(StorageError::io(format!("opening {}", to.display())))?;
         recover_on(inspector, Some(Arc::new(disk)), cluster, &name)
     };
-    let ((recovery, outgoing, until), data_dir, kept) = match target {
+    let ((recovery, held, until), data_dir, kept) = match target {
         Destination::Nowhere => return recover_on(&inspector, None, cluster, &name),
         Destination::Into(new) => {
             let staging = NestedStaging::in_empty(new)?;
@@ -141,7 +142,7 @@ pub fn recover_as(
             (recovery, dir, Some(staging.replace()?))
         }
     };
-    Ok((Recovery { data_dir: Some(data_dir.to_path_buf()), kept, ..recovery }, outgoing, until))
+    Ok((Recovery { data_dir: Some(data_dir.to_path_buf()), kept, ..recovery }, held, until))
 }
 
 /// Like [`recover`], from an open directory to an empty disk. Without a disk it only reports.
@@ -150,7 +151,7 @@ pub(super) fn recover_on(
     disk: Option<Arc<dyn Disk>>,
     cluster: NewCluster,
     dir: &str,
-) -> Result<(Recovery, Outgoing, Timestamp), OfflineError> {
+) -> Result<(Recovery, Held, Timestamp), OfflineError> {
     let salvaged = inspector.events()?;
     let mut replayed = replay_state(inspector, &salvaged, dir)?;
     let vote = vote(inspector, &mut replayed.findings);
@@ -177,13 +178,13 @@ pub(super) fn recover_on(
                 .into(),
         ),
     }
-    let outgoing = Outgoing::of(&replayed.machine, cluster.is_copy);
+    let held = held_in(&replayed.machine);
     let until = replayed.machine.date();
     let recovery = report(inspector, &replayed, vote, &first_member, &losses);
     if let (Some(fresh), Some(writer)) = (fresh, writer) {
         first_member.write(fresh, writer, replayed.machine, replayed.header)?;
     }
-    Ok((recovery, outgoing, until))
+    Ok((recovery, held, until))
 }
 
 fn vote(inspector: &Inspector, findings: &mut Vec<String>) -> Option<RaftVote> {

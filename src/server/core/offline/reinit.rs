@@ -63,8 +63,9 @@ impl FirstMember {
         mut header: SnapshotHeader,
     ) -> Result<Identity, OfflineError> {
         if self.is_copy {
-            machine.make_copy(self.cluster).map_err(|why| OfflineError::Unsound(why.message))?;
+            machine.make_copy(self.cluster);
         }
+        machine.hold_cluster().map_err(|why| OfflineError::Unsound(why.message))?;
         let last = self.enter(&mut machine, &mut header);
         // A restored snapshot keeps its page files, and the payloads of its pages that have none.
         writer.keep_all_pages();

@@ -11,7 +11,7 @@ use super::OfflineError;
 use super::archive::{ArchivedEntry, ArchivedLog};
 use super::archive_replay::{ArchiveReplay, ReplayError};
 use super::backup::{BackupHead, BackupReader};
-use super::outgoing::Outgoing;
+use super::held::held_in;
 use super::recover::{RecoveredChannel, channels};
 use super::reinit::{FirstMember, NewCluster};
 use crate::core::consensus::Member;
@@ -20,7 +20,8 @@ use crate::core::consensus::stored::{EntryEvents, Sources, add_payloads};
 use crate::core::machine::{AgeLimit, Machine};
 use crate::core::storage::{EventStore, NestedStaging, NewDataDir, Staging, StorageError};
 use crate::support::env::disk::{Disk, RealDisk};
-use crate::types::{ClusterId, Name, NodeId, Payload, PayloadKey, Seq};
+use crate::types::{ClusterId, Name, NodeId, Payload, PayloadKey, Seq, Timestamp};
+use crate::wire::admin::Held;
 
 /// The memory of applied entries after which their payloads go into a snapshot.
 const SNAPSHOT_EVERY_BYTES: usize = 128 << 20;
@@ -51,11 +52,9 @@ pub struct RestoreReport {
     pub age_limits: Vec<AgeLimit>,
     /// Whether those have been raised.
     pub keeps_history: bool,
-    /// Whose tokens the new cluster accepts, even if they were revoked later.
-    pub users: Vec<Name>,
-    pub member_clusters: Vec<Name>,
+    pub as_copy: bool,
     #[serde(flatten)]
-    pub outgoing: Outgoing,
+    pub held: Held,
 }
 
 /// Makes a data directory from a backup, for the only member of a new incarnation of the cluster.
@@ -172,6 +171,11 @@ impl Restoring {
         Ok(())
     }
 
+    /// The channels that would lose their whole history if the new cluster started at the date `today`.
+    pub fn outdated_channels(&self, today: Timestamp) -> Vec<Name> {
+        self.replay.machine.outdated_channels(today)
+    }
+
     /// Makes the state that of a new cluster, and completes the directory.
     pub fn finish(
         mut self,
@@ -200,9 +204,6 @@ impl Restoring {
             data_dir: data_dir.unwrap_or_default(),
             channels: channels(&machine),
         };
-        let mut member_clusters =
-            Vec::from_iter(machine.member_clusters().map(|member| member.name.clone()));
-        member_clusters.sort();
         Ok(RestoreReport {
             restored,
             last_index,
@@ -210,9 +211,8 @@ impl Restoring {
             next_sequences: next_sequences(&machine),
             age_limits,
             keeps_history,
-            users: machine.users().map(|user| user.name.clone()).collect(),
-            member_clusters,
-            outgoing: Outgoing::of(&machine, cluster.is_copy),
+            as_copy: cluster.is_copy,
+            held: held_in(&machine),
         })
     }
 }

@@ -8,6 +8,14 @@ use super::{Level, Settings};
 use crate::node::listeners::{self, Listener};
 use crate::types::parse;
 
+impl Settings {
+    /// Whether the node must be the only member. With `bootstrap` it cannot tell a lost disk from a first
+    /// start, and would then found a second cluster beside the other machines.
+    pub(crate) fn stays_alone(&self) -> bool {
+        self.bootstrap && is_remote(&self.peer)
+    }
+}
+
 /// `undialable` is the severity of an `advertise_…` address that nobody can dial.
 pub(super) fn check_cluster(settings: &Settings, undialable: Level, findings: &mut Findings) {
     check_host(settings, findings);
@@ -29,10 +37,10 @@ pub(super) fn check_cluster(settings: &Settings, undialable: Level, findings: &m
         let text = format!("other machines cannot connect to {called}: set peer or advertise_peer");
         findings.warn("peer", text);
     }
-    if config.bootstrap && is_remote(&config.peer) {
-        let text = "if this node loses its disk, it can found a second cluster: unless it stays the \
-                    only node, list all nodes in initial_cluster instead";
-        findings.warn("bootstrap", text);
+    if settings.stays_alone() {
+        let text =
+            "this node admits no other: for several nodes, list all in initial_cluster instead";
+        findings.ok("bootstrap", text);
     }
     for address in config.join.iter().filter(|address| address.to_socket_addrs().is_err()) {
         findings.warn("join", format!("'{address}' does not resolve to HOST:PORT now"));
@@ -204,14 +212,10 @@ mod tests {
 
     /// Only checked: nothing listens or dials.
     #[test]
-    fn bootstrap_gets_a_warning_if_other_machines_can_join() {
-        let warns = |given| {
-            let found = check_for_start(&settings(given));
-            found.iter().any(|f| f.level == Level::Warn && f.key == "bootstrap")
-        };
-        assert!(warns("bootstrap=true peer=0.0.0.0:7401"));
-        assert!(!warns("bootstrap=true listen=0.0.0.0:7400"));
-        assert!(!warns("initial_cluster=127.0.0.1 peer=0.0.0.0:7401"));
+    fn a_node_with_bootstrap_stays_alone_if_other_machines_could_join() {
+        assert!(settings("bootstrap=true peer=0.0.0.0:7401").stays_alone());
+        assert!(!settings("bootstrap=true listen=0.0.0.0:7400").stays_alone());
+        assert!(!settings("initial_cluster=127.0.0.1 peer=0.0.0.0:7401").stays_alone());
     }
 
     #[test]

@@ -7,12 +7,10 @@
 //! | `join` | joins through any of these members |
 //! | `bootstrap` | founds a cluster, unless the members of one call it ([`second_cluster`]) |
 //!
-//! Meanwhile it answers on all its ports with what it waits for. [`restored`] does the same for a
-//! restored node whose peers belong to another cluster.
+//! Meanwhile it answers on all its ports with what it waits for.
 
 mod decision;
 mod probe;
-pub mod restored;
 pub mod second_cluster;
 
 use std::time::{Duration, Instant};
@@ -22,9 +20,9 @@ use tokio::time::sleep;
 use self::decision::{RECOVER, Step, decide};
 use self::probe::{EmptyRouter, Founding};
 pub use self::probe::{Peer, probe_all};
-use super::config::is_loopback;
+use super::config::{Settings, is_loopback};
 use super::context::NodeContext;
-use super::error::NodeError;
+use super::error::{NodeError, bad_setting};
 use super::health::Health;
 use super::join::{BOOTSTRAP_NODE, peer_client_of, to_wire};
 use super::known_peers;
@@ -78,6 +76,9 @@ pub async fn find_cluster(
     // Saved peers mean that this directory belonged to a cluster, so it never founds one.
     let former_peers = known_peers::read(&config.data_dir);
     let is_new = former_peers.is_empty();
+    if !is_new {
+        check_may_have_peers(config)?;
+    }
     let listen_time = if is_loopback(&config.peer) { Duration::ZERO } else { LISTEN_TIME };
     let founding = Founding {
         peer_addr: member.peer_addr.clone(),
@@ -126,6 +127,17 @@ pub async fn find_cluster(
         found = finding => found,
         never = answering => match never {},
     }
+}
+
+/// Refuses a node that has other members, and would found a second cluster if it lost its disk.
+pub fn check_may_have_peers(settings: &Settings) -> Result<(), NodeError> {
+    if !settings.stays_alone() {
+        return Ok(());
+    }
+    let why = "this node's cluster has other members, so the node would found a second cluster if it \
+               lost its disk: remove `bootstrap`, and list the peer addresses of all nodes in \
+               `initial_cluster`";
+    Err(bad_setting("bootstrap", why))
 }
 
 fn found(context: &NodeContext) -> Admission {

@@ -24,7 +24,7 @@ use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
 use crate::wire::{Greeting, Hello, PROTOCOL_VERSION, Service, Welcome};
 
 /// Time limit of a probe, with the lookup of the name.
-pub const PROBE_MAX: Duration = Duration::from_secs(2);
+const PROBE_MAX: Duration = Duration::from_secs(2);
 const NO_CLUSTER: ClusterId = ClusterId(0);
 
 /// What is at a peer address.

@@ -123,11 +123,7 @@ impl Run {
         let member = listeners.member(&context.settings, storage.identity.node);
         let ended = async {
             let node = RunningNode::start(context, storage, member, seed_peers, health).await?;
-            let checked = match node.rule_out_copy(context, &listeners).await {
-                Ok(None) => node.rule_out_other_cluster(context, &listeners).await,
-                ended => ended,
-            };
-            if let Some(ended) = checked.transpose() {
+            if let Some(ended) = node.rule_out_copy(context, &listeners).await.transpose() {
                 node.replica().shutdown().await;
                 return ended;
             }

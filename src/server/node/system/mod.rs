@@ -18,6 +18,7 @@ use super::schedules::log_stalls;
 use crate::core::machine::Channel;
 use crate::core::system::{Announcer, Kind};
 use crate::operations::admin::AdminContext;
+use crate::support::log::warn;
 use crate::support::metrics::Sample;
 
 /// How often the members, the bridges and the disk are looked at.
@@ -29,7 +30,22 @@ const CREATION_MAX: Duration = Duration::from_secs(2);
 
 /// Runs while the node is in service. Never completes.
 pub async fn run(admin: AdminContext, announcer: Announcer) {
-    tokio::join!(watch(&admin, &announcer), send::forever(&admin, &announcer), log_stalls(&admin));
+    tokio::join!(
+        watch(&admin, &announcer),
+        send::forever(&admin, &announcer),
+        log_stalls(&admin),
+        log_hold(&admin)
+    );
+}
+
+/// Says once that the cluster is held. Only a leader is sure to have applied a release.
+async fn log_hold(admin: &AdminContext) {
+    let mut leadership = admin.replica().leadership();
+    if leadership.wait_for(|now| now.tenure.is_some()).await.is_some()
+        && let Err(held) = admin.check_released()
+    {
+        warn!("{}: {}", held.message, held.hint);
+    }
 }
 
 /// Waits until a new cluster has the channel, so that a client finds it right after the ready line.

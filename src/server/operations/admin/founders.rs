@@ -1,20 +1,47 @@
-//! The rule that a new cluster waits for its founders.
+//! The rules by which a new, restored or recovered cluster waits for the nodes of `initial_cluster`.
 
 use std::sync::atomic::Ordering;
 
 use super::context::AdminContext;
 use super::state::Deployment;
+use crate::core::consensus::Member;
 use crate::types::{Code, Rejection};
 use crate::wire::admin::AdminServiceRequest as Request;
 
 impl AdminContext {
-    /// Refuses clients until the cluster has once had as many voters as it has founders. Before that it
-    /// would acknowledge on too few disks. `@system` is created only then, so it is the replicated record
-    /// of that moment.
+    /// Refuses clients while the cluster would acknowledge on too few disks.
     pub(crate) fn check_formed(&self) -> Result<(), Rejection> {
+        match self.check_released() {
+            _ if self.deployment().founders.is_empty() => Ok(()),
+            Ok(()) => self.check_all_joined(),
+            Err(_) => self.check_majority_joined(),
+        }
+    }
+
+    /// A held cluster needs a majority of the listed nodes, so that two clusters from one backup never both
+    /// serve. Its release is refused until then, and so is the replicated record of that moment.
+    fn check_majority_joined(&self) -> Result<(), Rejection> {
+        let founders = &self.deployment().founders;
+        let missing = missing(founders, &self.replica().committed_voters());
+        if missing.len() * 2 < founders.len() {
+            return Ok(());
+        }
+        let message = format!(
+            "the restored or recovered cluster takes no clients until a majority of initial_cluster \
+             has joined; it lacks {}. Start those nodes with empty data directories, also if they \
+             were restored too. If those machines are gone, take them out of initial_cluster, and \
+             restart the others",
+            missing.join(", ")
+        );
+        Err(Rejection::new(Code::NoLeader, message)
+            .hint("start the other nodes of initial_cluster"))
+    }
+
+    /// A new cluster must once have had as many voters as it has founders. `@system` is created only then, so
+    /// it is the replicated record of that moment.
+    fn check_all_joined(&self) -> Result<(), Rejection> {
         let Deployment { founders, was_complete, .. } = self.deployment();
-        if founders.is_empty() || was_complete.load(Ordering::Relaxed) || self.has_system_channel()
-        {
+        if was_complete.load(Ordering::Relaxed) || self.has_system_channel() {
             return Ok(());
         }
         let voters = self.replica().committed_voters();
@@ -22,8 +49,7 @@ impl AdminContext {
             was_complete.store(true, Ordering::Relaxed);
             return Ok(());
         }
-        let missing = founders.iter().filter(|addr| voters.iter().all(|v| v.peer_addr != **addr));
-        let missing = missing.map(String::as_str).collect::<Vec<_>>().join(", ");
+        let missing = missing(founders, &voters).join(", ");
         let message = format!(
             "the new cluster takes no clients until all its nodes have joined; it lacks {missing}. \
              To serve with fewer nodes, take the missing ones out of initial_cluster, and restart the \
@@ -44,4 +70,10 @@ impl AdminContext {
             _ => Ok(()),
         }
     }
+}
+
+/// The listed addresses that no voter has.
+fn missing<'a>(founders: &'a [String], voters: &[Member]) -> Vec<&'a str> {
+    let is_missing = |addr: &&str| voters.iter().all(|voter| voter.peer_addr != *addr);
+    founders.iter().map(String::as_str).filter(is_missing).collect()
 }

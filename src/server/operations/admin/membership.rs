@@ -41,6 +41,16 @@ impl AdminContext {
         check_addresses(&member)?;
         let member = report::to_consensus(member);
         let node_id = match member.id {
+            NodeId(0) if self.deployment().stays_alone => {
+                let message = format!(
+                    "node {} admits no second member while it has the setting `bootstrap`, with which it \
+                     would found a second cluster if it lost its disk. List all nodes in its \
+                     `initial_cluster` instead, and restart it",
+                    self.me()
+                );
+                return Err(Rejection::new(Code::MembershipRefused, message)
+                    .hint("see 'Add a node' in docs/operate/nodes.md"));
+            }
             NodeId(0) => self.replica().admit(member).await?,
             id => {
                 self.require_member(id).await?;

@@ -45,6 +45,7 @@ mod filters;
 mod forecast;
 mod founders;
 mod handler;
+mod hold;
 mod hosts;
 mod identities;
 mod imports;

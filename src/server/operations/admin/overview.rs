@@ -35,8 +35,6 @@ impl AdminContext {
             if principal.meets(Need::Monitor) {
                 times.compared = Some(self.compared_values());
                 times.key_index_builds = self.key_index_builds();
-                times.has_own_events =
-                    Some(self.replica().read(|machine| machine.has_own_events()));
             }
             return times;
         }
@@ -60,6 +58,7 @@ impl AdminContext {
             let cause = "too few nodes have free disk space";
             if is_monitor { format!("{cause}: {nodes}") } else { cause.to_string() }
         });
+        overview.held = self.check_released().is_err();
         if let Some(lack) = self.replica().lacks_memory() {
             overview.publishes_refused.get_or_insert(lack);
         }

@@ -5,6 +5,7 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use super::{column, follower, list, nodes, publish, run};
+use crate::backup::copies::{back_up, restore_into};
 use crate::http::client::Http;
 use crate::support::{SOON, cluster, secured_cluster};
 
@@ -70,7 +71,8 @@ impl Stream {
         let mut seqs = Vec::new();
         while seqs.len() < count {
             let (name, data) = self.next().await.expect("one more message");
-            assert_eq!((name.as_str(), &self.id), ("message", &data["seq"].to_string()), "{data}");
+            assert_eq!(name, "message", "{data}");
+            assert!(self.id.ends_with(&format!("-{}", data["seq"])), "{}: {data}", self.id);
             seqs.extend(data["seq"].as_u64());
         }
         seqs
@@ -226,7 +228,8 @@ async fn a_stream_tells_its_position_and_leaves_none_in_a_removed_channel() {
     let mut stream = Stream::open(http, "own=1").await;
     assert_eq!(stream.message().await.unwrap().0, "warning");
     assert_eq!(stream.message().await, Some(("position".into(), json!({"after": 2}))));
-    assert_eq!(stream.id, "2");
+    let old_id = stream.id.clone();
+    assert!(old_id.ends_with("-2"), "{old_id}");
 
     run(&cluster, "channel rm jobs --yes").await;
     assert_eq!(stream.next().await.unwrap().0, "end");
@@ -234,6 +237,37 @@ async fn a_stream_tells_its_position_and_leaves_none_in_a_removed_channel() {
     publish(&cluster, 3).await;
     let mut resumed = Stream::open(&http.header("last-event-id", &stream.id), "").await;
     assert_eq!(resumed.seqs(3).await, [1, 2, 3]);
+
+    // This reader was away during the removal.
+    let mut away = Stream::open(&http.header("last-event-id", &old_id), "from=3").await;
+    let gap = json!({"first": 1, "last": 2, "stale_id": true});
+    assert_eq!(away.next().await, Some(("gap".into(), gap)));
+    assert_eq!(away.seqs(3).await, [1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_stream_that_resumes_after_a_restore_gets_a_gap_only_if_it_saw_what_was_lost() {
+    let mut cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create jobs").await;
+    publish(&cluster, 2).await;
+    let file = back_up(&cluster).await;
+    publish(&cluster, 3).await;
+    let mut stream = Stream::open(&nodes(&cluster)[0], "from=all").await;
+    stream.seqs(2).await;
+    let kept = stream.id.clone();
+    stream.seqs(3).await;
+    restore_into(&mut cluster, &file, &[]).await;
+    publish(&cluster, 1).await;
+
+    let http = &nodes(&cluster)[0];
+    let mut behind = Stream::open(&http.header("last-event-id", &kept), "").await;
+    assert_eq!(behind.seqs(1).await, [3]);
+    let mut ahead = Stream::open(&http.header("last-event-id", &stream.id), "from=5").await;
+    let gap = json!({"first": 3, "last": 5, "stale_id": true});
+    assert_eq!(ahead.next().await, Some(("gap".into(), gap)));
+    // The gap's own id is not stale.
+    let mut again = Stream::open(&http.header("last-event-id", &ahead.id), "from=5").await;
+    assert_eq!((ahead.seqs(1).await, again.seqs(1).await), (vec![3], vec![3]));
 }
 
 #[tokio::test]

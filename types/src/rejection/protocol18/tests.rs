@@ -18,7 +18,8 @@ fn causes(name: &str, number: u64) -> Vec<Cause> {
         causes.push(match causes.last().unwrap() {
             Cause::ClosedByOperator => Cause::NeedsConsent,
             Cause::NeedsConsent => Cause::QueueFull { name: name() },
-            Cause::QueueFull { .. } => Cause::IndexBuilding { behind: number },
+            Cause::QueueFull { .. } => Cause::Held,
+            Cause::Held => Cause::IndexBuilding { behind: number },
             Cause::IndexBuilding { .. } => Cause::IdConflict { seq: number },
             Cause::IdConflict { .. } => Cause::UnknownUser { name: name() },
             Cause::UnknownUser { .. } => Cause::UserExists { name: name() },
@@ -59,6 +60,10 @@ fn the_words_of_each_cause_are_those_of_protocol_18() {
         (Code::ShuttingDown, "an operator closed this connection"),
         (Code::NotAllowed, "the change needs consent: "),
         (Code::ChannelFull, "channel 'a' is full: "),
+        (
+            Code::NoLeader,
+            "the cluster is held after a restore or a recovery, until an operator releases it",
+        ),
         (Code::Overloaded, "the index of keys is being built, and "),
         (Code::BadRequest, "the id belongs to event 5, which is stored and has other content"),
         (Code::BadRequest, "there is no user 'a'"),

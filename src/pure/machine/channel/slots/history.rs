@@ -40,6 +40,11 @@ impl Slots {
         history.age_ms > 0 && self.first_young(history, now) > self.history_start
     }
 
+    /// Whether there is a history, and all of it is too old.
+    pub fn is_all_old(&self, history: &History, now: Timestamp) -> bool {
+        self.has_old(history, now) && self.first_young(history, now) == self.next_seq
+    }
+
     /// The first event of the history that is not too old. Events are accepted in the order of time. In a
     /// sealed page with old and young events, only the first is known to be old.
     fn first_young(&self, history: &History, now: Timestamp) -> Seq {

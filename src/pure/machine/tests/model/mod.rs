@@ -536,6 +536,7 @@ impl Model {
             Command::ChangeUserWithAppend { .. } | Command::RecordStackTrace(_) => {
                 unreachable!("`stack_traces.rs` tests it")
             }
+            Command::ReleaseHold => unreachable!("`restored.rs` tests it"),
             Command::NoteCancelled(_) => unreachable!("`cancelled_jobs.rs` tests it"),
             Command::NoteArchive(_)
             | Command::ForgetArchive { .. }

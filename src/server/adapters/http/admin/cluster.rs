@@ -11,7 +11,8 @@ use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller, ReadingCaller};
 use crate::types::{Code, NodeId, parse};
 use crate::wire::admin::{
-    Answer, Audit, ClusterInfo, Members, NodeReport, StatusReport, TimeChange, Transferred,
+    Answer, Audit, ClusterInfo, ClusterRelease, Members, NodeReport, StatusReport, TimeChange,
+    Transferred,
 };
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -25,6 +26,7 @@ pub fn routes() -> OpenApiRouter<Api> {
         .routes(routes!(leave))
         .routes(routes!(transfer_leadership))
         .routes(routes!(set_time))
+        .routes(routes!(release_cluster))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -111,6 +113,22 @@ struct TransferRequest {
     responses((status = 200, description = "The new leader.", body = Answer<Transferred>)))]
 async fn transfer_leadership(caller: Caller, Json(body): Json<TransferRequest>) -> Reply {
     ok(&caller.admin().transfer(body.to).await?)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ReleaseRequest {
+    /// Only list what is held.
+    dry_run: Option<bool>,
+}
+
+/// Release a restored or recovered cluster
+///
+/// From then on it accepts its users and member clusters, and runs its webhooks, schedules and bridges.
+#[utoipa::path(post, path = "/v1/cluster/release", tag = "cluster", request_body = ReleaseRequest,
+    responses((status = 200, description = "What was held.", body = Answer<ClusterRelease>)))]
+async fn release_cluster(caller: Caller, Json(body): Json<ReleaseRequest>) -> Reply {
+    ok(&caller.admin().release_cluster(body.dry_run.unwrap_or(false)).await?)
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -12,6 +12,7 @@ use crate::wire::admin::AdminServiceRequest;
 const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Cluster list_members, \
     ClusterInfo get_cluster, Remove remove_member, Leave leave, Transfer transfer_leadership, \
     Overview get_overview, Nodes list_nodes, SetTime set_time, \
+    ReleaseCluster release_cluster, \
     Channels list_channels, Channel get_channel, CreateChannel create_channel, \
     RemoveChannel remove_channel, OfferedTypes list_types, Explain explain, \
     CreateProxy create_proxy, RemoveProxy remove_proxy, Purge purge_proxy, Seek seek_proxy, \

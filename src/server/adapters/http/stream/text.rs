@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::types::Seq;
+use super::id::MessageId;
 
 /// Messages that are sent together.
 #[derive(Debug, Default)]
@@ -10,7 +10,7 @@ pub struct Text(String);
 
 impl Text {
     /// Adds a message with `data` as one line of JSON. Without `name` its type is `message`.
-    pub fn message(&mut self, name: Option<&str>, id: Option<Seq>, data: &impl Serialize) {
+    pub fn message(&mut self, name: Option<&str>, id: Option<MessageId>, data: &impl Serialize) {
         if let Some(name) = name {
             self.0 += &format!("event: {name}\n");
         }
@@ -67,7 +67,7 @@ mod tests {
             let mut event = Event::from_cloud_event(json.as_bytes()).unwrap();
             event.header.name.clone_from(&text);
             let mut out = Text::default();
-            out.message(None, Some(7), &CloudEvent::new(&event.encode().unwrap(), 7, "/"));
+            out.message(None, Some(MessageId::bare(7)), &CloudEvent::new(&event.encode().unwrap(), 7, "/"));
             let data = out.0.strip_prefix("id: 7\ndata: ").unwrap().strip_suffix("\n\n").unwrap();
             let is_break = |c| "\r\n\u{b}\u{c}\u{1c}\u{85}\u{2028}\u{2029}".contains(c);
             prop_assert!(!data.contains(is_break), "{:?}", data);

@@ -41,6 +41,8 @@ pub struct Published {
 pub struct Deployment {
     /// The peer addresses in `initial_cluster`.
     pub founders: Vec<String>,
+    /// Whether the node has `bootstrap` beyond loopback, and so must stay the only member.
+    pub stays_alone: bool,
     pub advertise_host: Option<String>,
     pub event_bytes_max: Option<usize>,
     /// Whether this run has seen all founders vote. Until `@system` exists, there is no other record of it.

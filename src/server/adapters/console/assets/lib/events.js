@@ -105,7 +105,7 @@ export async function follow(channel, { from, filter, signal, onEvent, onGap, on
       const options = { query: { from, filter }, headers, signal };
       const response = await send("GET", path`channels/${channel}/events`, options);
       for await (const { event, id, data } of messages(response)) {
-        if (id) from = Number(id) + 1;
+        if (id) headers["Last-Event-ID"] = id;
         if (event === "gap") onGap(JSON.parse(data));
         else if (event === "filter_errors") onFilterError(JSON.parse(data).latest);
         else if (!event && data) onEvent(data);

@@ -1,5 +1,6 @@
-// Says on every page that the node is gone or waits, or that the cluster has no leader or refuses publishes.
+// Says on every page that the node is gone or waits, or that the cluster has no leader, is held or refuses publishes.
 
+import { advice } from "../lib/advice.js";
 import { cluster } from "../lib/cluster.js";
 import { sentence } from "../lib/format.js";
 import { h } from "./dom.js";
@@ -29,8 +30,8 @@ function frame(tone, title, text, links) {
 export function banner() {
   if (!cluster.reachable) {
     const links = otherNodes();
-    const advice = links.length > 0 ? "The other nodes may still be available." : "Try another node.";
-    const text = `The page shows the last known state, and updates when the node is back. ${advice}`;
+    const hint = links.length > 0 ? "The other nodes may still be available." : "Try another node.";
+    const text = `The page shows the last known state, and updates when the node is back. ${hint}`;
     if (!cluster.problem?.isUnavailable) {
       return frame("bad", "This node does not answer.", text, links);
     }
@@ -41,10 +42,14 @@ export function banner() {
     const text = "Publishing and delivery wait until a majority of the nodes has elected one.";
     return frame("warn", "The cluster has no leader.", `${text} ${sentence(cluster.reason)}`);
   }
+  if (cluster.overview?.held) {
+    const text = "It was restored or recovered. It refuses all users, and runs no webhook, schedule or bridge.";
+    return frame("bad", "The cluster is held.", `${text} Check them, and run ${advice.cluster_release}.`);
+  }
   const refusal = cluster.overview?.publishes_refused;
   if (refusal) {
-    const advice = "Delivery goes on. Free some space, or let the consumers catch up.";
-    return frame("bad", "Publishes are refused.", `${sentence(refusal)} ${advice}`);
+    const hint = "Delivery goes on. Free some space, or let the consumers catch up.";
+    return frame("bad", "Publishes are refused.", `${sentence(refusal)} ${hint}`);
   }
   return null;
 }
