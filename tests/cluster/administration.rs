@@ -137,7 +137,7 @@ async fn a_consumer_is_told_by_name_what_was_removed() {
         (&["proxy", "rm", "orders", "billing"][..], "consumer 'billing' of channel 'orders'"),
         (&["channel", "rm", "orders"], "channel 'orders'"),
     ] {
-        let mut sub = cluster.command(&["sub", "orders", "--name", "billing"]);
+        let mut sub = cluster.command(&["sub", "orders", "--name", "billing", "--ack", "auto"]);
         let sub = sub.stderr(Stdio::piped()).kill_on_drop(true).spawn().expect("start");
         let attached = |channel: &serde_json::Value| channel["proxies"][0]["clients"] == 1;
         let channels = |status: &serde_json::Value| {

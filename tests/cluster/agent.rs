@@ -39,7 +39,7 @@ async fn programs_keep_their_address_while_leaders_die_and_hang() {
         local(line).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap()
     };
     let mut supplier = start("pub orders --timeout 60");
-    let mut consumer = start("sub orders --name billing --raw --timeout 60");
+    let mut consumer = start("sub orders --name billing --ack auto --raw --timeout 60");
     let mut input = supplier.stdin.take().unwrap();
     let mut output = BufReader::new(consumer.stdout.take().unwrap()).lines();
     let mut passes = async |body: &str| {

@@ -100,7 +100,7 @@ async fn filter_test_reports_each_event_of_stdin_without_a_server() {
 async fn a_wrong_expression_is_refused_before_any_server_is_asked() {
     for args in [
         "sub c --filter",
-        "pull c --filter",
+        "pull c --name p --filter",
         "proxy create c p --filter",
         "proxy purge c p --filter",
         "admin create c a --supplier --filter",

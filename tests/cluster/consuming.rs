@@ -55,10 +55,19 @@ async fn started(cluster: &Cluster, words: &[&str]) -> Child {
     child
 }
 
+/// Repeats the signal, because a command of `--exec` may run on after the first.
 async fn stop(mut child: Child, signal: Signal) -> Option<i32> {
     let pid = child.id().and_then(|pid| Pid::from_raw(pid as i32)).expect("it runs");
-    kill_process(pid, signal).expect("send the signal");
-    tokio::time::timeout(SOON, child.wait()).await.expect("it ends in time").expect("wait").code()
+    let mut ticks = tokio::time::interval(std::time::Duration::from_millis(200));
+    let ended = async {
+        loop {
+            tokio::select! { biased;
+                status = child.wait() => break status,
+                _ = ticks.tick() => kill_process(pid, signal).expect("send the signal"),
+            }
+        }
+    };
+    tokio::time::timeout(SOON, ended).await.expect("it ends in time").expect("wait").code()
 }
 
 async fn client(cluster: &Cluster) -> Client {
@@ -70,7 +79,7 @@ async fn a_blocked_consumer_keeps_its_leases_and_gives_them_back_at_a_signal() {
     let cluster = cluster(1, &[]).await;
     ask(&cluster, "pub default --count 60 --size 4000").await;
     let runs = [
-        ("sub", "sub default -o jsonl", Signal::TERM, 0),
+        ("sub", "sub default --ack auto -o jsonl", Signal::TERM, 0),
         ("pull", "pull default --batch 60 -o jsonl", Signal::INT, 1),
         ("exec", "sub default --exec echo;sleep\t600", Signal::HUP, 0),
         ("batch", "pull default --batch 60 --exec echo;sleep\t600", Signal::TERM, 1),
@@ -132,7 +141,7 @@ async fn exec_settles_by_exit_status_and_raw_prints_bodies() {
     assert_eq!(ledger(&cluster, "w").await, [1, 1, 0]);
 
     assert_eq!(text(&cluster, "sub default --from all --max 2", "--raw").await, "good\nbad\n");
-    assert_eq!(text(&cluster, "pull default", "--raw").await, "good");
+    assert_eq!(text(&cluster, "pull default --name first", "--raw").await, "good");
 
     // More than a pipe holds, for a command that does not read it.
     ask(&cluster, "pub default --count 1 --size 500000").await;
@@ -142,8 +151,9 @@ async fn exec_settles_by_exit_status_and_raw_prints_bodies() {
     for line in [
         "sub default --exec true --ack none",
         "sub default --ack manual",
-        "pull default --raw --ack manual",
-        "pull default --exec true --cloud-events",
+        "pull default",
+        "pull default --name w --raw --ack manual",
+        "pull default --name w --exec true --cloud-events",
     ] {
         assert_eq!(cluster.run(&words(line)).await.status.code(), Some(64), "{line}");
     }
@@ -249,7 +259,7 @@ async fn tokens_and_sources_are_not_reused_by_a_restore_or_a_new_channel() {
             ask(&cluster, "channel create c").await;
             ask(&cluster, "pub c x").await;
             let plain = ask(&cluster, "sub c --from all --max 1 --cloud-events").await.remove(0);
-            let pulled = cluster.run(&words("pull c --cloud-events")).await;
+            let pulled = cluster.run(&words("pull c --name p --cloud-events")).await;
             assert_eq!(json_lines(&pulled), std::slice::from_ref(&plain));
             assert!(sources.insert(plain["source"].to_string()), "{plain}");
             ask(&cluster, "channel rm c").await;

@@ -226,7 +226,7 @@ async fn structured_events_and_cloud_events_come_back_as_they_went() {
         (vec!["pub", "default", "--cloud-event", r#"{"id":"7"}"#], "specversion"),
         (vec!["pub", "default", "--cloud-event", "--type", "t", "{}"], "--type"),
         (vec!["pub", "default", "x", "--field", "nothing"], "NAME=VALUE"),
-        (vec!["pull", "default", "--ack", "manual", "--cloud-events"], "tokens"),
+        (vec!["pull", "default", "--name", "p", "--ack", "manual", "--cloud-events"], "tokens"),
     ] {
         let output = cluster.run(&words).await;
         assert_eq!(output.status.code(), Some(64), "{words:?}: {}", both(&output));

@@ -1,8 +1,8 @@
-//! `sub --exec` ends its command at a cancellation and at a timeout.
+//! `sub --exec` ends its command at a cancellation and at a timeout, and lets it finish at a stop.
 
 use std::process::{Output, Stdio};
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::time::timeout;
 
@@ -28,14 +28,33 @@ async fn a_timeout_kills_a_child_that_ignores_sigterm_and_fails_the_attempt() {
 }
 
 #[tokio::test]
+async fn a_stop_lets_the_running_job_finish_and_begins_no_other() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w"]).await;
+    cluster.lines(&["pub", "default", "job", "--count", "2"]).await;
+    let go_on = cluster.path("go-on");
+    let script = format!("echo begun >&2; until [ -e '{}' ]; do sleep 0.05; done", go_on.display());
+    let mut command = cluster.command(&["sub", "default", "--name", "w", "--exec", &script]);
+    let mut sub = command.stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut said = BufReader::new(sub.stderr.take().unwrap()).lines();
+    let mut until_it_says = async |word: &str| {
+        while !timeout(SOON, said.next_line()).await.unwrap().unwrap().unwrap().contains(word) {}
+    };
+    until_it_says("begun").await;
+    kill_process(Pid::from_raw(sub.id().unwrap() as i32).unwrap(), Signal::TERM).unwrap();
+    until_it_says("has 25 s to end").await;
+    std::fs::write(&go_on, "").unwrap();
+    assert!(timeout(SOON, sub.wait()).await.unwrap().unwrap().success());
+    let proxy = cluster.one(&["proxy", "show", "default", "w"]).await;
+    assert_eq!([&proxy["acked"], &proxy["pending"]], [1, 1]);
+}
+
+#[tokio::test]
 async fn limits_that_cannot_apply_are_refused() {
     let cluster = cluster(1, &[]).await;
-    for (flags, named) in [
-        ("--name w --interrupt", "--exec"),
-        ("--exec true --interrupt", "--name"),
-        ("--job-timeout 5m", "--exec"),
-        ("--exec true --job-timeout 0", "--job-timeout 0"),
-    ] {
+    for (flags, named) in
+        [("--job-timeout 5m", "--exec"), ("--exec true --job-timeout 0", "--job-timeout 0")]
+    {
         let words: Vec<&str> = ["sub", "default"].into_iter().chain(flags.split(' ')).collect();
         let output = run_to_end(&cluster, &words).await;
         assert!(!output.status.success() && both(&output).contains(named), "{}", both(&output));
@@ -48,7 +67,7 @@ async fn a_cancellation_ends_the_command_after_a_kill_and_a_hang_of_the_leader()
     cluster.lines(&["proxy", "create", "default", "w"]).await;
     cluster.lines(&["pub", "default", "job", "--count", "2"]).await;
     let script = r#"echo "$EVENT_SEQ"; sleep 300"#;
-    let words = ["sub", "default", "--name", "w", "--max", "2", "--interrupt", "--exec", script];
+    let words = ["sub", "default", "--name", "w", "--max", "2", "--exec", script];
     let mut command = cluster.command(&words);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut sub = command.spawn().unwrap();

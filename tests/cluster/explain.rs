@@ -167,9 +167,15 @@ async fn each_reason_to_wait_is_explained_after_a_failover_too() {
     run(&cluster, "admin suspend default group").await;
     reject(&cluster, "delayed", "--delay 1h").await;
     let attach = |flags: &str| cluster.spawn(&words(&format!("sub default --name {flags}")));
-    let _consumers =
-        ["keyed --ack none", "narrow --ack none", "busy --ack none", "delayed", "early", "idle"]
-            .map(attach);
+    let _consumers = [
+        "keyed --ack none",
+        "narrow --ack none",
+        "busy --ack none",
+        "delayed --ack auto",
+        "early --ack auto",
+        "idle --ack auto",
+    ]
+    .map(attach);
 
     check_waits(&cluster).await;
     cluster.replace_leader().await;

@@ -155,7 +155,14 @@ async fn serve_resumes_only_in_the_file_that_it_served() {
 
     cluster.lines(&["channel", "create", "bare", "--qos", "history_events=0"]).await;
     assert_says(&serve("one\n", &["bare"]).await, 0, "accepted");
-    assert_says(&serve("uno\ndos\n", &["bare"]).await, 0, "without a check");
+    assert_says(&serve("uno\ndos\n", &["bare"]).await, 1, "add --from-line 2");
+    let from = |line| ["bare", "--from-line", line];
+    assert_says(&serve("one\n", &from("3")).await, 1, "too few for --from-line 3");
+    assert_says(
+        &serve("one\ntwo\n", &from("2")).await,
+        0,
+        "1 acked, 0 refused, 0 unknown; 1 skipped",
+    );
 
     cluster.lines(&["channel", "create", "cloud"]).await;
     let [a, b] = [1, 2].map(|id| cloud_event(id, r#""data":1.0"#));
@@ -270,7 +277,7 @@ async fn doubtful_arguments_are_warned_of_and_quoted_safely() {
     for (words, exit, says) in [
         (&["pub", "default", "x", "--field", "a=1", "--field", "a=2"][..], 0, "'a' is given twice"),
         (&["pub", "default", "x", "--stop-time", "-2h"], 3, "the stop time has passed"),
-        (&["pull", "default", "--type", "a,b", "--wait", "0"], 0, "repeat --type"),
+        (&["pull", "default", "--name", "p", "--type", "a,b", "--wait", "0"], 0, "repeat --type"),
         (&["pub", "\u{1b}[31m", "x"], 64, "invalid value"),
     ] {
         let output = cluster.run(words).await;
@@ -279,14 +286,29 @@ async fn doubtful_arguments_are_warned_of_and_quoted_safely() {
     }
 }
 
+#[cfg(target_os = "linux")]
 #[tokio::test]
-async fn sub_into_a_pipe_says_that_it_acknowledges_early() {
+async fn a_pipe_is_refused_or_acknowledges_only_what_was_read() {
     let cluster = cluster(1, &[]).await;
     cluster.lines(&["proxy", "create", "default", "worker"]).await;
-    let mut child = piped(&cluster, &["sub", "default", "--name", "worker"]);
-    let mut notes = BufReader::new(child.stderr.take().expect("a pipe")).lines();
-    let noted = async {
-        while !notes.next_line().await.expect("read").expect("a note").contains("use --exec") {}
-    };
-    tokio::time::timeout(SOON, noted).await.expect("a note in time");
+    cluster.lines(&["pub", "default", "job", "--count", "20", "--quiet"]).await;
+    let sub = ["sub", "default", "--name", "worker", "--raw"];
+    assert_says(&cluster.run(&sub).await, 64, "use --exec");
+
+    let pull = ["pull", "default", "--name", "worker", "--raw", "--wait", "5", "--batch", "10"];
+    for (words, pending) in [([&sub[..], &["--max", "10"]].concat(), 19), (pull.to_vec(), 18)] {
+        let mut command = cluster.command(&words);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        let mut child = command.spawn().expect("start the program");
+        let mut stdout = BufReader::with_capacity(1, child.stdout.take().expect("a pipe"));
+        let mut line = String::new();
+        tokio::time::timeout(SOON, stdout.read_line(&mut line))
+            .await
+            .expect("in time")
+            .expect("read");
+        assert_eq!(line, "job\n");
+        drop(stdout);
+        assert_says(&ended(child).await, 1, "cannot write to stdout");
+        assert_eq!(cluster.one(&["proxy", "show", "default", "worker"]).await["pending"], pending);
+    }
 }

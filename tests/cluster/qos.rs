@@ -99,7 +99,7 @@ async fn what_cannot_be_is_told_before_it_is_asked_and_refused_after() {
         (vec!["admin", "create", "default", "q", "--qos", "colour=red"], "bad_property"),
         (vec!["channel", "create", "c", "--qos", "priority=40000"], "-32767 to 32767"),
         (vec!["sub", "default", "--name", "q", "--qos", "max_suppliers=1"], "unavailable_property"),
-        (vec!["pull", "default", "--qos", "timeout=inherit"], "leave timeout out"),
+        (vec!["pull", "default", "--name", "q", "--qos", "timeout=inherit"], "leave timeout out"),
         (vec!["pub", "default", "x", "--priority", "40000"], "-32767 to 32767"),
         (vec!["pub", "default", "x", "--event-timeout", "soon"], "timeout cannot be 'soon'"),
         (vec!["pub", "default", "x", "--start-time", "noon"], "start_time"),
@@ -119,7 +119,7 @@ async fn what_cannot_be_is_told_before_it_is_asked_and_refused_after() {
         (vec!["qos", "validate", "nowhere"], "unknown_channel"),
         (vec!["proxy", "create", "default", "q", "--admin", "nobody"], "unknown_admin"),
         (vec!["proxy", "create", "default", "p", "--qos", "timeout=1ms"], "proxy_exists"),
-        (vec!["sub", "default", "--name", "q", "--admin", "nobody"], "unknown_admin"),
+        (vec!["sub", "default", "--name", "q", "--max", "1", "--admin", "nobody"], "unknown_admin"),
         (vec!["admin", "create", "default", "default"], "admin_exists"),
         (vec!["admin", "rm", "default", "default"], "not_allowed"),
         (vec!["proxy", "suspend", "default", "nobody"], "unknown_proxy"),
@@ -198,7 +198,7 @@ async fn limits_of_delivery_and_history_change_while_they_are_used() {
     assert_eq!((&again[0]["seq"], &again[0]["delivery"]), (&json!(3), &json!(2)));
 
     // Attaching compares what is asked for, and nothing else.
-    let other = ["sub", "jobs", "--name", "w", "--max-deliveries", "4"];
+    let other = ["sub", "jobs", "--name", "w", "--max-deliveries", "4", "--max", "1"];
     assert_eq!(cluster.failure(&other).await.1["code"], "proxy_exists");
     let same = ["sub", "jobs", "--name", "w", "--max-deliveries", "3", "--idle-exit", "30"];
     cluster.one(&set("ack_wait=60000")).await;

@@ -211,7 +211,8 @@ async fn a_running_sub_follows_its_ca_file_and_outlasts_one_that_is_missing_or_h
     cluster.consumer("default", "w").await;
     let own = cluster.path("client-ca.pem");
     fs::copy(cluster.path("certs/ca.pem"), &own).unwrap();
-    let mut sub = command(&cluster.servers(), &["sub", "default", "--name", "w", "--raw"]);
+    let mut sub =
+        command(&cluster.servers(), &["sub", "default", "--name", "w", "--ack", "auto", "--raw"]);
     sub.arg("--ca-file").arg(&own).arg("--token-file").arg(cluster.path("client.token"));
     let mut sub = sub.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let mut lines = BufReader::new(sub.stdout.take().unwrap()).lines();

@@ -128,7 +128,7 @@ async fn only_the_cluster_writes_and_only_some_users_read() {
         ("channel rm @system --yes", "cannot be deleted"),
         ("channel create @system", "reserved"),
         ("pub default x --lane @system", "reserved"),
-        ("sub default --name @system", "reserved"),
+        ("sub default --name @system --max 1", "reserved"),
     ] {
         refused(&cluster, CLIENT_TOKEN, words, why).await;
     }

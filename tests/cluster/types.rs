@@ -123,7 +123,7 @@ async fn subscriptions_are_shown_changed_and_refused() {
         (vec!["sub", "default", "--type", "a:b"], 64, "write 'domain::type'"),
         (vec!["proxy", "subscribe", "default", "p", ""], 64, "picks nothing"),
         (vec!["proxy", "subscribe", "default", "nobody", "a"], 3, "unknown_proxy"),
-        (vec!["sub", "default", "--name", "p", "--type", "other"], 3, "proxy_exists"),
+        (vec!["sub", "default", "--name", "p", "--max", "1", "--type", "other"], 3, "proxy_exists"),
     ] {
         let output = cluster.run(&[&words[..], &["--output", "json"]].concat()).await;
         assert_eq!(output.status.code(), Some(code), "{words:?}: {}", both(&output));

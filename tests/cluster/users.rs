@@ -152,7 +152,7 @@ const LEAST_RIGHTS: &[(&str, &str)] = &[
     ("publish", "pub c one --lane l"),
     ("publish", "pub c --count 5"),
     ("publish", "serve c --lane meter --file readings"),
-    ("publish", "serve c --lane meter --file readings"),
+    ("publish", "serve c --lane meter --file readings --from-line 3"),
     ("consume", "sub c --from all --max 1"),
     ("consume", "sub c --from all --max 1 --filter true --max-in-flight 5"),
     ("consume", "sub c --name q --from all --cloud-events --idle-exit 0.2"),

@@ -16,9 +16,13 @@ pub struct Serve {
     pub file: Option<PathBuf>,
     /// Publish on this named lane. Line N of --file is lane sequence N, so the next run resumes
     /// after the last accepted line. A file that no longer starts with the accepted lines is
-    /// refused.
+    /// refused, and so is one that cannot be compared with them.
     #[arg(long, value_name = "NAME")]
     pub lane: Option<Name>,
+    /// Begin at this line of --file, counted from 1, whatever the lane has accepted. With
+    /// --cloud-event it counts events [default: the first line that the lane has not accepted].
+    #[arg(long, value_name = "N", requires = "file", value_parser = clap::value_parser!(u64).range(1..))]
+    pub from_line: Option<u64>,
     /// Supplier admin to open the lane in [default: default].
     #[arg(long, value_name = "NAME")]
     pub admin: Option<Name>,

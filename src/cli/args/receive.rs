@@ -50,19 +50,16 @@ pub struct Subscribe {
     /// Must match the filter of an existing durable consumer [default: none].
     #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<String>,
-    /// How to settle each event of a durable consumer.
-    #[arg(long, value_enum, ignore_case = true, default_value_t = SubAck::Auto, requires_if("manual", "name"))]
-    pub ack: SubAck,
+    /// How to settle each event of a durable consumer. Without it, each is acknowledged once it is
+    /// printed, and in a pipe once it has left the pipe; a pipe then needs --max, --until or
+    /// --idle-exit.
+    #[arg(long, value_enum, ignore_case = true, requires_if("manual", "name"))]
+    pub ack: Option<SubAck>,
     #[command(flatten)]
     pub handling: Handling,
-    /// End the command of --exec when its job is cancelled or has lost its lease; needs --name. The
-    /// command and its children get SIGTERM, and SIGKILL two seconds later.
-    #[arg(long, requires = "exec", requires = "name")]
+    /// What --exec does anyway.
+    #[arg(long, hide = true, requires = "exec", requires = "name")]
     pub interrupt: bool,
-    /// End the command of --exec in the same way after this time, in seconds or with a unit (500ms,
-    /// 5m). That counts as a failed delivery [default: no limit].
-    #[arg(long, value_name = "DURATION", value_parser = seconds, requires = "exec")]
-    pub job_timeout: Option<f64>,
     #[command(flatten)]
     pub settings: ConsumerSettings,
 }
@@ -76,6 +73,9 @@ pub struct Handling {
     /// A failed event comes again after the consumer's redelivery_delay. Without one, the pause
     /// doubles from a second to a minute, or to its redelivery_delay_max.
     ///
+    /// COMMAND and its children get SIGTERM, and SIGKILL two seconds later, if the job is cancelled
+    /// or loses its lease, at --job-timeout, and 25 seconds after a signal to stop.
+    ///
     /// The body is on stdin. The attributes are in the variables EVENT_CHANNEL, EVENT_SEQ,
     /// EVENT_DOMAIN, EVENT_TYPE, EVENT_NAME, EVENT_PRIORITY, EVENT_ACCEPTED, EVENT_DELIVERY,
     /// EVENT_MAYBE_REDELIVERED, EVENT_FENCING_TOKEN, EVENT_DEAD_LETTER_REASON, EVENT_HEADER_*
@@ -83,6 +83,10 @@ pub struct Handling {
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["raw", "cloud_events"])]
     pub exec: Option<String>,
+    /// End the command of --exec after this time, in seconds or with a unit (500ms, 5m), or `forever`.
+    /// That counts as a failed delivery [default: 30m].
+    #[arg(long, value_name = "DURATION", value_parser = seconds, requires = "exec")]
+    pub job_timeout: Option<f64>,
     /// Print only the bodies, byte for byte, each followed by a line feed. With `sub --max 1` or
     /// `pull --batch 1` there is no line feed.
     #[arg(long, conflicts_with = "cloud_events")]
@@ -118,7 +122,7 @@ pub struct ConsumerSettings {
 /// How `sub` settles events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum SubAck {
-    /// Acknowledge each event once it is printed.
+    /// Acknowledge each event once it is printed, even into a pipe that nobody reads.
     Auto,
     /// Do not settle: each event is redelivered when its lease expires.
     None,
@@ -134,7 +138,7 @@ pub struct Pull {
     /// Channel to fetch from.
     pub channel: Name,
     /// Durable consumer to fetch for; created if it does not exist.
-    #[arg(long, visible_alias = "proxy", default_value = "puller")]
+    #[arg(long, visible_alias = "proxy")]
     pub name: Name,
     /// Start position of a new consumer: new, all, a sequence, last:N (the newest N events), or a
     /// time such as -2h or 2027-01-31T12:00:00Z; also seq:N and time:T [default: all].
@@ -146,7 +150,7 @@ pub struct Pull {
     /// How long to wait for the first event, in seconds or with a unit (500ms, 2m), or `forever`.
     #[arg(long, default_value_t = 1.0, value_name = "DURATION", value_parser = seconds)]
     pub wait: f64,
-    /// Print each event as CloudEvents 1.0 JSON; needs --ack auto.
+    /// Print each event as CloudEvents 1.0 JSON; not with --ack manual.
     #[arg(long, alias = "cloud-event")]
     pub cloud_events: bool,
     /// Event types to receive: 'domain::type', or 'type' in any domain; `*` matches any text.
@@ -157,9 +161,10 @@ pub struct Pull {
     /// Must match the filter of an existing durable consumer [default: none].
     #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<String>,
-    /// How to settle the fetched events.
-    #[arg(long, value_enum, ignore_case = true, default_value_t = PullAck::Auto)]
-    pub ack: PullAck,
+    /// How to settle the fetched events. Without it, each is acknowledged once it is printed, and in a
+    /// pipe once it has left the pipe.
+    #[arg(long, value_enum, ignore_case = true)]
+    pub ack: Option<PullAck>,
     /// How long the fetched events stay leased, in seconds or with a unit (500ms, 30m), at most 12h; 0
     /// ends the lease at once, as a failed delivery [default: the consumer's ack_wait].
     #[arg(long, value_name = "DURATION", value_parser = lease, allow_hyphen_values = true)]
@@ -177,7 +182,7 @@ pub struct Pull {
 /// How `pull` settles events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum PullAck {
-    /// Acknowledge each event once it is printed.
+    /// Acknowledge each event once it is printed, even into a pipe that nobody reads.
     Auto,
     /// Print a token with each event, for `aqueduct ack`, `nack` or `touch`.
     Manual,

@@ -45,7 +45,9 @@ pub async fn run(common: &Common, flags: &Serve) -> Result<Exit, Failure> {
     let mut report = Report::new(common.output, flags.quiet, publisher);
     let mut records = Records::new(input, form.framing(), max);
     let resumes = flags.file.is_some() && flags.lane.is_some();
-    if resumes {
+    if let Some(line) = flags.from_line {
+        records = resume::skip_to(line, records, &mut report).await?;
+    } else if resumes {
         records = resume::skip(common, flags, &client, publisher, records, &mut report).await?;
     }
     let records = records.inspect(move |record| {

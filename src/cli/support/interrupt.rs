@@ -54,17 +54,24 @@ impl Shutdown {
     /// Installs the signal handlers. A dedicated thread enforces [`SHUTDOWN_MAX`], because any
     /// other thread may be blocked writing to a full stdout or stderr.
     pub fn catch() -> Result<Shutdown, Failure> {
-        Shutdown::at(SIGNALS)
+        Shutdown::catch_for_work(Duration::ZERO)
+    }
+
+    /// Like [`Shutdown::catch`], for a command that may work on for this long before it cleans up.
+    pub fn catch_for_work(work: Duration) -> Result<Shutdown, Failure> {
+        Shutdown::at(SIGNALS, SHUTDOWN_MAX + work)
     }
 
     /// Like [`Shutdown::catch`], but leaves SIGHUP to the caller.
     pub fn catch_for_service() -> Result<Shutdown, Failure> {
-        Shutdown::at(SIGNALS_OF_SERVICE)
+        Shutdown::at(SIGNALS_OF_SERVICE, SHUTDOWN_MAX)
     }
 
-    fn at(kinds: &'static [SignalKind]) -> Result<Shutdown, Failure> {
+    fn at(kinds: &'static [SignalKind], limit: Duration) -> Result<Shutdown, Failure> {
         let interrupts = Interrupts::of(kinds)?;
-        std::thread::Builder::new().name("shutdown".into()).spawn(|| enforce_shutdown(kinds))?;
+        std::thread::Builder::new()
+            .name("shutdown".into())
+            .spawn(move || enforce_shutdown(kinds, limit))?;
         Ok(Shutdown { interrupts, requested: false })
     }
 
@@ -74,6 +81,11 @@ impl Shutdown {
             self.interrupts.any().await;
             self.requested = true;
         }
+    }
+
+    /// Completes at a further signal, after [`Shutdown::requested`] has completed.
+    pub async fn repeated(&mut self) {
+        self.interrupts.any().await;
     }
 
     /// Whether a signal has come.
@@ -91,12 +103,12 @@ impl Shutdown {
     }
 }
 
-/// Ends the process [`SHUTDOWN_MAX`] after the first signal.
-fn enforce_shutdown(kinds: &[SignalKind]) -> Result<(), Failure> {
+/// Ends the process `limit` after the first signal.
+fn enforce_shutdown(kinds: &[SignalKind], limit: Duration) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let _entered = runtime.enter();
     runtime.block_on(Interrupts::of(kinds)?.any());
-    std::thread::sleep(SHUTDOWN_MAX);
+    std::thread::sleep(limit);
     std::process::exit(Exit::Unknown as i32)
 }
 

@@ -253,7 +253,7 @@ async fn users_get_their_token_once_and_only_their_rights() {
 async fn a_connection_is_listed_and_closed() {
     let cluster = cluster(1, &[]).await;
     let http = node(&cluster, 1);
-    let _consumer = cluster.spawn(&["sub", "default", "--name", "p"]);
+    let _consumer = cluster.spawn(&["sub", "default", "--name", "p", "--ack", "auto"]);
     cluster.until("it consumes", |s| s["channels"][0]["proxies"][0]["clients"] == 1).await;
     let listed = run(&http, "GET /connections -> 200").await;
     let mut connections = listed["connections"].as_array().unwrap().iter();

@@ -92,7 +92,7 @@ async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
     let token = pulled[0]["token"].as_str().unwrap();
     cluster.lines(&["nack", "default", "work", token, "--give-up", "a test"]).await;
     let _subscriber = cluster.spawn(&["sub", "default", "--from", "all", "--filter", failing]);
-    let _consumer = cluster.spawn(&["sub", "default", "--name", "filtered"]);
+    let _consumer = cluster.spawn(&["sub", "default", "--name", "filtered", "--ack", "auto"]);
     let _archiver = cluster.spawn(&["archive", "run", cluster.path("archive").to_str().unwrap()]);
     let http = http(&cluster, 0);
     http.get("/v1/node").await.json(200);

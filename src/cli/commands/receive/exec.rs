@@ -10,7 +10,10 @@ use tokio::process::{Child, Command};
 
 use super::environment::Environment;
 use super::notes;
+use crate::args::Handling;
 use crate::client::{Delivery, Interruption, Settler};
+use crate::support::connect;
+use crate::support::exit::Failure;
 use crate::support::interrupt::Shutdown;
 use crate::types::Name;
 
@@ -19,22 +22,29 @@ const TERM_GRACE: Duration = Duration::from_secs(2);
 /// How often an interrupted command's process group is checked for processes that remain.
 const GROUP_CHECK: Duration = Duration::from_millis(20);
 
-/// What ends a command early, besides a signal.
-#[derive(Clone, Copy)]
-pub struct Limits {
-    pub interrupt: bool,
-    pub job_timeout: Duration,
+/// How long a command may run on after a signal to stop. A supervisor often kills after 30 s.
+const STOP_GRACE: Duration = Duration::from_secs(25);
+/// How long the end of a command can take after such a signal.
+pub const STOP_MAX: Duration = STOP_GRACE.saturating_add(TERM_GRACE);
+/// The default of `--job-timeout`.
+const JOB_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// The time limit of each command.
+pub fn job_timeout(flags: &Handling) -> Result<Duration, Failure> {
+    let Some(value) = flags.job_timeout else { return Ok(JOB_TIMEOUT) };
+    let limit = connect::seconds("--job-timeout", value)?;
+    if limit.is_zero() {
+        return Err(Failure::usage("--job-timeout 0 would end every command at once")
+            .hint("give a longer time, or `forever` for no limit"));
+    }
+    Ok(limit)
 }
 
-impl Limits {
-    pub const NONE: Limits = Limits { interrupt: false, job_timeout: Duration::MAX };
-
-    /// Completes when the command for `delivery` must end.
-    pub async fn reached(self, settler: &Settler, delivery: &Delivery) -> Interruption {
-        tokio::select! {
-            why = settler.interrupted(delivery), if self.interrupt => why,
-            () = tokio::time::sleep(self.job_timeout) => Interruption::Timeout,
-        }
+/// Completes when the command for `delivery` must end, other than for a signal.
+pub async fn interruption(settler: &Settler, delivery: &Delivery, limit: Duration) -> Interruption {
+    tokio::select! {
+        why = settler.interrupted(delivery), if settler.token(delivery).is_some() => why,
+        () = tokio::time::sleep(limit) => Interruption::Timeout,
     }
 }
 
@@ -45,8 +55,8 @@ pub enum Outcome {
     Interrupted(Interruption),
 }
 
-/// Runs the command until it exits or is `interrupted`. Returns `None` if a signal stopped it before
-/// it succeeded.
+/// Runs the command until it exits or is `interrupted`. After a signal it has [`STOP_GRACE`], unless a second one
+/// comes. Returns `None` if it has not succeeded then: a supervisor may have signalled it too.
 pub async fn run(
     script: &str,
     channel: &Name,
@@ -58,15 +68,24 @@ pub async fn run(
     let group = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
     let body = delivery.event.body();
     let mut running = std::pin::pin!(feed_and_wait(&mut child, &body));
-    let watched = async {
-        tokio::select! { biased;
-            status = &mut running => status.map(Outcome::Exited),
-            why = interrupted => Ok(Outcome::Interrupted(why)),
-        }
+    let stopped = async {
+        shutdown.requested().await;
+        notes::say(format_args!(
+            "note: stopping; the command for event {} has {} s to end, or until another signal",
+            delivery.seq,
+            STOP_GRACE.as_secs()
+        ));
+        let _ = tokio::time::timeout(STOP_GRACE, shutdown.repeated()).await;
     };
-    let outcome = shutdown.allow(Duration::ZERO, watched).await.transpose()?;
-    if matches!(outcome, Some(Outcome::Exited(_))) {
-        return Ok(outcome);
+    let outcome = tokio::select! { biased;
+        status = &mut running => Some(Outcome::Exited(status?)),
+        why = interrupted => Some(Outcome::Interrupted(why)),
+        () = stopped => None,
+    };
+    if let Some(Outcome::Exited(status)) = outcome {
+        return Ok(
+            (status.success() || !shutdown.is_requested()).then_some(Outcome::Exited(status))
+        );
     }
     // The group's id is not reused while the shell is unreaped or the group has another process.
     let signal = |signal| group.map(|group| kill_process_group(group, signal));

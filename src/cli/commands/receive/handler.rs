@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aqueduct_pure::filter::Origin;
 
-use super::exec::{self, Limits, Outcome};
+use super::exec::{self, Outcome};
 use super::format::OutputFormat;
 use super::notes;
 use super::stdout::Stdout;
@@ -25,16 +25,16 @@ pub struct Handler {
 
 enum Action {
     Print { stdout: Stdout, form: OutputFormat, ack: SubAck, tokens: bool },
-    Exec(String, Limits),
+    Exec(String, Duration),
 }
 
 /// The options from which a [`Handler`] is built.
 pub struct Plan<'a> {
     pub channel: &'a Name,
     pub handling: &'a Handling,
-    pub limits: Limits,
     pub cloud_events: bool,
-    pub ack: SubAck,
+    /// `None` is like `Auto`, but waits until the events have left a pipe.
+    pub ack: Option<SubAck>,
     /// Include tokens in JSON output even without `--ack manual`.
     pub tokens_in_json: bool,
     /// At most one event will be printed.
@@ -44,16 +44,18 @@ pub struct Plan<'a> {
 impl Plan<'_> {
     /// Refuses flags that contradict each other.
     pub fn check(&self) -> Result<(), Failure> {
-        let is_manual = self.ack == SubAck::Manual;
-        let message = if self.handling.exec.is_some() && self.ack != SubAck::Auto {
-            "--exec settles each event by the command's exit status, so it takes no --ack"
-        } else if is_manual && self.cloud_events {
-            "--cloud-events cannot print the tokens of --ack manual"
-        } else if is_manual && self.handling.raw {
-            "--raw cannot print the tokens of --ack manual"
-        } else {
-            return Ok(());
-        };
+        exec::job_timeout(self.handling)?;
+        let is_manual = self.ack == Some(SubAck::Manual);
+        let message =
+            if self.handling.exec.is_some() && self.ack.is_some_and(|ack| ack != SubAck::Auto) {
+                "--exec settles each event by the command's exit status, so it takes no --ack"
+            } else if is_manual && self.cloud_events {
+                "--cloud-events cannot print the tokens of --ack manual"
+            } else if is_manual && self.handling.raw {
+                "--raw cannot print the tokens of --ack manual"
+            } else {
+                return Ok(());
+            };
         Err(Failure::usage(message).hint("leave one of them out"))
     }
 }
@@ -61,7 +63,8 @@ impl Plan<'_> {
 impl Handler {
     /// Call this before the consumer attaches, and [`Handler::check_channel`] afterwards.
     pub async fn new(common: &Common, client: &Client, plan: Plan<'_>) -> Result<Handler, Failure> {
-        let Plan { channel, handling, ack, .. } = plan;
+        let Plan { channel, handling, .. } = plan;
+        let ack = plan.ack.unwrap_or(SubAck::Auto);
         let form = match common.output {
             _ if handling.raw => OutputFormat::Raw { line_end: !plan.single },
             _ if plan.cloud_events => {
@@ -73,10 +76,18 @@ impl Handler {
         let tokens =
             ack == SubAck::Manual || (plan.tokens_in_json && matches!(form, OutputFormat::Json));
         let action = match &handling.exec {
-            Some(script) => Action::Exec(script.clone(), plan.limits),
-            None => Action::Print { stdout: Stdout::open()?, form, ack, tokens },
+            Some(script) => Action::Exec(script.clone(), exec::job_timeout(handling)?),
+            None => Action::Print { stdout: Stdout::open(plan.ack.is_none())?, form, ack, tokens },
         };
         Ok(Handler { channel: channel.clone(), action, unhandled: Vec::new() })
+    }
+
+    /// Installs the signal handlers, with time for a running command.
+    pub fn catch_signals(&self) -> Result<Shutdown, Failure> {
+        match self.action {
+            Action::Print { .. } => Shutdown::catch(),
+            Action::Exec(..) => Shutdown::catch_for_work(exec::STOP_MAX),
+        }
     }
 
     /// Makes sure that the CloudEvents source names the channel that was attached to.
@@ -121,13 +132,13 @@ impl Handler {
                 }
                 written.map_err(|error| failure("cannot write to stdout", &error))
             }
-            Action::Exec(script, limits) => {
+            Action::Exec(script, job_timeout) => {
                 for delivery in batch {
                     if shutdown.is_requested() {
                         break;
                     }
                     let proxy = settler.token(delivery).map(|token| token.proxy);
-                    let reached = limits.reached(settler, delivery);
+                    let reached = exec::interruption(settler, delivery, *job_timeout);
                     let outcome =
                         exec::run(script, &self.channel, delivery, reached, shutdown).await;
                     let outcome = outcome.map_err(|error| failure("cannot run `sh`", &error))?;
@@ -146,7 +157,7 @@ impl Handler {
                         }
                         Outcome::Exited(status) => status.to_string(),
                         Outcome::Interrupted(Interruption::Timeout) => {
-                            format!("timed out after {:?}", limits.job_timeout)
+                            format!("timed out after {job_timeout:?}")
                         }
                         Outcome::Interrupted(Interruption::Cancelled) => {
                             notes::say(format_args!(

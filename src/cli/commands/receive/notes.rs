@@ -1,12 +1,9 @@
 //! The notes that `sub` and `pull` print on stderr.
 
 use std::fmt::Display;
-use std::fs::File;
-use std::os::fd::AsFd;
-use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 
-use crate::args::{Common, SubAck, Subscribe};
+use crate::args::{Common, Subscribe};
 use crate::client::SubscribeOptions;
 use crate::commands::losses;
 use crate::commands::proxies::state;
@@ -73,28 +70,13 @@ pub async fn explain_empty_fetch(common: &Common, channel: &Name, name: &Name) {
     say(format_args!("note: no events for '{name}': {why}"));
 }
 
-/// Notes that events are acknowledged early, if `sub` seems to feed a worker through a pipe.
-pub fn explain_pipe(flags: &Subscribe) {
-    let ends = flags.max.is_some() || flags.idle_exit.is_some() || flags.until.is_some();
-    let is_worker = flags.name.is_some() && !ends;
-    let acks_printed = matches!(flags.ack, SubAck::Auto) && flags.handling.exec.is_none();
-    let stdout = std::io::stdout().as_fd().try_clone_to_owned();
-    let metadata = stdout.and_then(|fd| File::from(fd).metadata());
-    if is_worker && acks_printed && metadata.is_ok_and(|metadata| metadata.file_type().is_fifo()) {
-        say(
-            "note: each event is acknowledged once it is in the pipe; to acknowledge only finished \
-             work, use --exec",
-        );
-    }
-}
-
 /// The note that a durable consumer was created, which reveals a mistyped name. Holds its name, if
 /// it is new, and its start position.
 pub struct NewConsumerNote(Option<Name>, Start);
 
 impl NewConsumerNote {
     /// Checks, before attaching, whether the consumer exists, and notes if `--from` (`asked`) is
-    /// therefore ignored, or if it has a webhook. Stays silent if a lookup fails.
+    /// therefore ignored. Stays silent if a lookup fails.
     pub async fn prepare(
         common: &Common,
         channel: &Name,
@@ -120,16 +102,6 @@ impl NewConsumerNote {
         if !is_new && asked.is_some() {
             say(format_args!(
                 "note: '{name}' already exists and keeps its position; --from is for new consumers"
-            ));
-        }
-        if !is_new
-            && let Ok(Ok(list)) = tokio::time::timeout(LOOKUP_MAX, admin.webhooks(channel)).await
-            && list.value.webhooks.iter().any(|webhook| webhook.proxy == *name)
-        {
-            say(format_args!(
-                "warning: the webhook of '{name}' does not get the events that you acknowledge \
-                 here; to only look, run {}",
-                advice!(events_pending, channel, name)
             ));
         }
         NewConsumerNote(is_new.then(|| name.clone()), start)

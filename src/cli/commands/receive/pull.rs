@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::exec::Limits;
 use super::filter_notes::{EarlierErrors, FilterNotes};
 use super::handler::{Handler, Plan};
 use super::notes::{self, NewConsumerNote, explain_empty_fetch};
@@ -10,7 +9,6 @@ use super::source::{Source, consumer_qos};
 use crate::args::{Common, Pull, PullAck, SubAck};
 use crate::client::{LeaseTerms, SubscribeOptions};
 use crate::support::exit::{Exit, Failure};
-use crate::support::interrupt::Shutdown;
 use crate::support::{connect, expression};
 use crate::types::Start;
 
@@ -29,17 +27,16 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
     let plan = Plan {
         channel,
         handling,
-        limits: Limits::NONE,
         cloud_events: flags.cloud_events,
-        ack: match flags.ack {
+        ack: flags.ack.map(|ack| match ack {
             PullAck::Auto => SubAck::Auto,
             PullAck::Manual => SubAck::Manual,
-        },
+        }),
         tokens_in_json: true,
         single: flags.batch == 1,
     };
     plan.check()?;
-    if flags.lease == Some(Duration::ZERO) && plan.ack != SubAck::Manual {
+    if flags.lease == Some(Duration::ZERO) && plan.ack != Some(SubAck::Manual) {
         let message = "--lease 0 ends the lease at once, before the event can be acknowledged";
         return Err(Failure::usage(message).hint("give a longer lease, or add --ack manual"));
     }
@@ -55,7 +52,7 @@ pub async fn pull(common: &Common, flags: &Pull) -> Result<Exit, Failure> {
     let filter_notes = FilterNotes::start(common, channel, Some(&flags.name), &settler, earlier);
     handler.check_channel(common, &client).await?;
 
-    let mut shutdown = Shutdown::catch()?;
+    let mut shutdown = handler.catch_signals()?;
     let terms = LeaseTerms::default().commit(flags.commit_lease);
     let terms = flags.lease.map_or(terms, |length| terms.length(length));
     let fetched = shutdown.allow(Duration::ZERO, puller.fetch_with(flags.batch, wait, terms)).await;

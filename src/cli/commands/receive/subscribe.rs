@@ -6,11 +6,11 @@ use futures::FutureExt;
 use futures::future::Fuse;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::exec::Limits;
 use super::filter_notes::{EarlierErrors, FilterNotes};
 use super::handler::{Handler, Plan};
 use super::notes::{self, NewConsumerNote};
 use super::source::{DETACH_TIMEOUT, Source, consumer_qos};
+use super::stdout;
 use crate::args::{Common, SubAck, Subscribe};
 use crate::client::{AdminError, Client, SubscribeOptions};
 use crate::commands::events::pages::missing_events;
@@ -51,25 +51,18 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
         Some(value) => connect::seconds("--idle-exit", value)?,
         None => NO_IDLE_EXIT,
     };
-    let job_timeout = match flags.job_timeout {
-        Some(value) => connect::seconds("--job-timeout", value)?,
-        None => Duration::MAX,
-    };
-    if job_timeout.is_zero() {
-        return Err(Failure::usage("--job-timeout 0 would end every command at once")
-            .hint("give a longer time, or leave it out for no limit"));
-    }
     let Subscribe { channel, handling, .. } = flags;
     let plan = Plan {
         channel,
         handling,
-        limits: Limits { interrupt: flags.interrupt, job_timeout },
         cloud_events: flags.cloud_events,
-        ack: flags.ack,
+        // A plain subscriber acknowledges nothing, so it need not wait for a pipe.
+        ack: flags.ack.or(flags.name.is_none().then_some(SubAck::Auto)),
         tokens_in_json: false,
         single: flags.max == Some(1),
     };
     plan.check()?;
+    check_pipe(flags)?;
     let client = connect::client(common).await?;
     connect::note_reconnects(&client);
     let mut handler = Handler::new(common, &client, plan).await?;
@@ -77,7 +70,7 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
         NewConsumerNote::prepare(common, channel, &options, flags.from),
         EarlierErrors::lookup(common, channel, flags.name.as_ref()),
     );
-    let mut shutdown = Shutdown::catch()?;
+    let mut shutdown = handler.catch_signals()?;
     let left = flags.max.unwrap_or(u64::MAX);
     let mut run = Run {
         common,
@@ -94,7 +87,6 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     let settler = source.settler();
     note.explain_empty_range(flags);
     note.print(channel, settler.is_best_effort());
-    notes::explain_pipe(flags);
     let filter_notes = FilterNotes::start(common, channel, flags.name.as_ref(), &settler, earlier);
 
     let mut received = run.receive(&mut source, &mut handler, &mut shutdown).await;
@@ -116,6 +108,20 @@ pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failu
     }
     received.and(closed)?;
     run.lacks.map_or(Ok(Exit::Ok), |gap| Err(missing_events(channel, gap)))
+}
+
+/// Refuses to feed a worker through a pipe, because `sub` cannot know when the worker has done a job.
+fn check_pipe(flags: &Subscribe) -> Result<(), Failure> {
+    let ends = flags.max.is_some() || flags.idle_exit.is_some() || flags.until.is_some();
+    let acks_unasked = flags.name.is_some() && flags.ack.is_none() && flags.handling.exec.is_none();
+    if ends || !acks_unasked || !stdout::is_pipe() {
+        return Ok(());
+    }
+    let message = "`sub --name` into a pipe would acknowledge jobs before their work is done";
+    Err(Failure::usage(message).hint(
+        "use --exec to acknowledge each job when its command has succeeded, or add --ack auto to \
+         acknowledge each once it is printed",
+    ))
 }
 
 /// Removes the private proxy of an unnamed consumer. If that cannot be done, it expires later.
@@ -150,7 +156,7 @@ impl Run<'_> {
         let options = self.options.clone();
         let attach = async {
             match flags.ack {
-                SubAck::Manual => client.puller(channel, options).await.map(Source::Pull),
+                Some(SubAck::Manual) => client.puller(channel, options).await.map(Source::Pull),
                 _ => client.subscribe(channel, options).await.map(Source::Push),
             }
         };

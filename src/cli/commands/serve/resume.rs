@@ -22,7 +22,27 @@ const FIRST_WINDOW: u64 = 256;
 /// Reading back stops after this long without an event, because expired events never arrive.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// Skips the records that the lane has accepted, and refuses a file that does not start with them.
+/// Skips the records before `line`, without any check.
+pub async fn skip_to(
+    line: u64,
+    mut records: Records,
+    report: &mut Report,
+) -> Result<Records, Failure> {
+    let skipping = tokio::task::spawn_blocking(move || -> Result<Records, Failure> {
+        for found in 0..line - 1 {
+            if records.next().transpose()?.is_none() {
+                let failure =
+                    anyhow::anyhow!("the file has {found} events, too few for --from-line {line}");
+                return Err(Failure::from(failure).hint("nothing was published; check the file"));
+            }
+        }
+        Ok(records)
+    });
+    report.skipped = line - 1;
+    skipping.await.map_err(anyhow::Error::from)?
+}
+
+/// Skips the records that the lane has accepted, and refuses a file that is not known to start with them.
 /// A line that was incomplete when it was published is published again in full.
 pub async fn skip(
     common: &Common,
@@ -49,10 +69,15 @@ pub async fn skip(
     let (grown, records) = comparing.await.map_err(anyhow::Error::from)?;
     let grown = grown?;
     if let Some(why) = why_unchecked {
-        eprintln!(
-            "warning: skipping the first {taken} events of the file, without a check that they \
-            match the events that the lane accepted ({why}); serve a new file on a new --lane"
+        let failure = anyhow::anyhow!(
+            "the lane has accepted {taken} events, and it cannot be checked that the file begins with \
+            them: {why}"
         );
+        return Err(Failure::from(failure).hint(format!(
+            "nothing was published; if it is the same file, add --from-line {}; serve a new file on a \
+            new --lane",
+            taken + 1
+        )));
     }
     report.skipped = taken - u64::from(grown.is_some());
     if let Some((record, key)) = grown {
