@@ -521,6 +521,19 @@ tests:
             exp_annotations:
               summary: "orders.dead has dead letters"
               runbook: docs/operate/alerts.md#aqueductdeadletterswaiting
+  - name: AqueductDeadLettersFull
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_spent_jobs{job="aqueduct",instance="n1",channel="orders"}', values: 0x40 7x20}
+      - {series: 'aqueduct_spent_jobs{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 0x60}
+    alert_rule_test:
+      - alertname: AqueductDeadLettersFull
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: aqueduct, channel: orders}
+            exp_annotations:
+              summary: "orders has no room for more dead letters"
+              runbook: docs/operate/alerts.md#aqueductdeadlettersfull
   - name: AqueductDeadLettersPushedOut
     interval: 1m
     input_series:

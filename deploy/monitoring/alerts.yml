@@ -266,6 +266,13 @@ groups:
         annotations:
           summary: "{{ $labels.channel }} has dead letters"
           runbook: docs/operate/alerts.md#aqueductdeadletterswaiting
+      - alert: AqueductDeadLettersFull
+        expr: max by (job, channel) (aqueduct_spent_jobs) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.channel }} has no room for more dead letters"
+          runbook: docs/operate/alerts.md#aqueductdeadlettersfull
       - alert: AqueductDeadLettersPushedOut
         expr: |
           max by (job, channel) (aqueduct_dead_letters_pushed_out_total)

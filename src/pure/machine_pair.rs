@@ -72,24 +72,29 @@ pub(crate) fn slot_view(slot: Slot) -> SlotView {
 
 impl StateView for MachinePair<'_> {
     fn next_unsettled(&self, proxy: ProxyId, from: Seq) -> Option<Seq> {
-        self.of_proxy(proxy).next_unsettled(proxy, from)
+        self.of_proxy(proxy).next_live(proxy, from)
     }
 
     fn last_unsettled(&self, proxy: ProxyId, upto: Seq) -> Option<Seq> {
-        self.of_proxy(proxy).last_unsettled(proxy, upto)
+        self.of_proxy(proxy).last_live(proxy, upto)
     }
 
     fn unsettled_from(&self, proxy: ProxyId, from: Seq) -> Option<SeqRange> {
-        self.of_proxy(proxy).unsettled_from(proxy, from)
+        self.of_proxy(proxy).live_from(proxy, from)
     }
 
     fn is_pending(&self, proxy: ProxyId, seq: Seq) -> bool {
-        self.of_proxy(proxy).is_pending(proxy, seq)
+        self.next_unsettled(proxy, seq) == Some(seq)
     }
 
     fn pending(&self, proxy: ProxyId) -> u64 {
         let machine = self.of_proxy(proxy);
-        machine.proxy(proxy).map_or(0, |proxy| machine.pending(proxy))
+        let live = |proxy: &Proxy| machine.pending(proxy).saturating_sub(proxy.spent().count());
+        machine.proxy(proxy).map_or(0, live)
+    }
+
+    fn spent(&self, proxy: ProxyId) -> u64 {
+        self.replicated.proxy(proxy).map_or(0, |proxy| proxy.spent().count())
     }
 
     fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView> {
@@ -225,8 +230,12 @@ impl StateView for MachinePair<'_> {
         let channel = self.channel(channel)?;
         let rules = channel.admission();
         let limited = rules.max_queue_length > 0 && !rules.reject_new_events;
-        let excess = channel.pending().events.saturating_sub(rules.max_queue_length);
-        limited.then_some((excess, rules.discard))
+        limited.then(|| {
+            // Spent jobs cannot be discarded, so other events would go in their place.
+            let spent = self.replicated.spent_jobs(channel.id());
+            let excess = channel.pending().events.saturating_sub(rules.max_queue_length);
+            (excess.saturating_sub(spent), rules.discard)
+        })
     }
 
     fn types(&self, channel: ChannelId) -> impl Iterator<Item = (TypeId, &Arc<EventType>)> {
@@ -290,6 +299,7 @@ impl StateView for MachinePair<'_> {
             revision: proxy.revision(),
             service: *proxy.service(),
             is_suspended: proxy.is_delivery_suspended(),
+            has_webhook: self.replicated.webhook(proxy.id()).is_some(),
             selects_by_type: proxy.has_patterns() && proxy.content_filter().is_none(),
             holder: held.and_then(Proxy::holder),
             fencing: held.map_or(0, Proxy::fencing),
@@ -343,6 +353,7 @@ impl StateView for MachinePair<'_> {
         let machine = self.of_proxy(proxy);
         let outcome = machine.proxy(proxy).map(|proxy| machine.recorded_outcome(proxy, seq));
         matches!(outcome, Some(RecordedOutcome::Known(Outcome::DeadLettered)))
+            || machine.proxy(proxy).is_some_and(|proxy| proxy.spent().contains(seq))
     }
 
     fn was_moved(&self, proxy: ProxyId) -> bool {

@@ -120,3 +120,31 @@ async fn what_cannot_be_replayed_stays_and_says_why() {
     }
     cluster.audit().await;
 }
+
+#[tokio::test]
+async fn at_the_default_limit_failed_jobs_wait_through_a_failover_until_letters_are_replayed() {
+    let mut cluster = cluster(3, &[]).await;
+    let run =
+        async |cluster: &Cluster, line: &str| one(cluster, &Vec::from_iter(line.split(' '))).await;
+    run(&cluster, "proxy create default w --max-deliveries 1").await;
+    cluster.lines(&["pub", "default", "x", "--count", "100005", "--quiet"]).await;
+    let fail = "sub default --name w --ack nack --prefetch 4096 --max 100005 --raw";
+    assert!(cluster.run(&Vec::from_iter(fail.split(' '))).await.status.success());
+    cluster.until("five are spent", |s| s["letter_warnings"][0]["spent"] == 5).await;
+    cluster.replace_leader().await;
+
+    cluster.lines(&["pub", "default", "healthy"]).await;
+    assert_eq!(run(&cluster, "pull default --name w --batch 9 --wait 20").await["seq"], 100_006);
+    for line in ["explain default", "explain default 100005"] {
+        let explained = run(&cluster, line).await;
+        assert_eq!(explained["proxies"][0]["cause"], "dead_letters_full", "{explained}");
+    }
+    let said = both(&cluster.run(&["status"]).await);
+    assert!(said.contains("no room left") && said.contains("dead replay default --all"), "{said}");
+
+    cluster.lines(&["qos", "set", "default", "max_queue_length=5"]).await;
+    assert_eq!(run(&cluster, "dead replay default 1..10").await["replayed"], 10);
+    let letters = run(&cluster, "dead ls default --limit 1").await;
+    assert_eq!([&letters["kept"], &letters["pushed_out"]], [99_995, 0]);
+    assert_eq!(ledger(&cluster, "w").await["pending"], 10);
+}

@@ -93,9 +93,11 @@ table! {
     cron_run "cron run CHANNEL SCHEDULE";
     cron_set "cron set CHANNEL SCHEDULE TIMES";
     dead_drop "dead drop CHANNEL SEQ" "deletes a dead letter";
+    dead_drop_all "dead drop CHANNEL --all" "deletes its dead letters";
     dead_ls "dead ls CHANNEL";
     dead_ls_of "dead ls CHANNEL --proxy PROXY";
     dead_replay "dead replay CHANNEL SEQ";
+    dead_replay_all "dead replay CHANNEL --all";
     demo "demo --keep";
     events_for_rescue "events ls CHANNEL --for-rescue";
     events_ls "events ls CHANNEL";

@@ -137,7 +137,7 @@ pub enum ProxyCondition {
     /// A worker has had a job for over a minute, and for longer than the proxy's `ack_wait`, and the job
     /// has reported no progress in the last 30 minutes.
     Stuck,
-    /// A job has failed three times, all due jobs have failed, or nothing has succeeded since a
+    /// A job has failed three times or is spent, all due jobs have failed, or nothing has succeeded since a
     /// failure in the last minute whose job is still pending or a dead letter. Or the proxy's filter
     /// needs a name that no event has had.
     Failing,
@@ -171,6 +171,9 @@ pub struct ProxyActivity {
     /// Those of them that are finished, and wait for room in a channel that they publish to.
     #[serde(default)]
     pub waiting_for_room: u64,
+    /// The jobs that were given up, and stay pending until the channel's dead letters have room for them.
+    #[serde(default)]
+    pub spent: u64,
     /// The jobs that wait for their next attempt.
     pub retrying: u64,
     /// The jobs that wait for their start time.

@@ -183,9 +183,8 @@ pub const DEAD_LETTER_SUFFIX: &str = ".dead";
 pub const JOBS_PER_REQUEST_MAX: u64 = 1_000;
 /// The largest value of the QoS property `max_dead_letters`.
 pub const DEAD_LETTERS_CEILING: u64 = 1_000_000;
-/// The default of `max_dead_letters`: the dead letters that a channel keeps. One more evicts
-/// the oldest, because refusing it would block the proxy that it comes from. An evicted event
-/// counts as `pushed_out`, and is `discarded` for proxies that have not settled it.
+/// The default of `max_dead_letters`: the dead letters that a channel keeps. One more takes the place of a
+/// letter that the proxies of the dead-letter channel have acknowledged. Without one, its job stays pending.
 pub const DEAD_LETTERS_MAX: u64 = 100_000;
 /// The same limit as [`DEAD_LETTERS_MAX`], in bytes. The stricter of the two applies.
 pub const DEAD_LETTER_BYTES_MAX: u64 = 1 << 30;
@@ -269,7 +268,7 @@ pub const CLOUD_EVENT_TEXT_FACTOR: usize = 6;
 pub const READ_AHEAD_BYTES_MAX: usize = EVENT_BYTES_CEILING;
 /// How many of a channel's latest events `serve` reads to verify where it resumes.
 pub const RESUME_CHECK_EVENTS_MAX: u64 = HISTORY_EVENTS;
-/// The time limit for that check. `serve` warns if it finds no event of its lane.
+/// The time limit for that check. `serve` refuses to resume if it finds no event of its lane.
 pub const RESUME_CHECK_MS: u64 = 10_000;
 /// Bytes of environment variables that `--exec` derives from an event, well below system limits.
 /// Further attributes are omitted with a warning.

@@ -145,7 +145,8 @@ fn archives(archives: &[ArchiveReport]) -> String {
 }
 
 fn troubled_proxies(report: &StatusReport) -> String {
-    let mut text = String::new();
+    let letters = report.letter_warnings.iter();
+    let mut text: String = letters.map(|full| warning(&full.message, &full.hint)).collect();
     for TroubledProxy { channel, proxy, activity, .. } in &report.troubled_proxies {
         let mut message =
             format!("proxy '{proxy}' of channel '{channel}' is {}", activity.condition.as_str());

@@ -645,6 +645,7 @@ impl Dispatcher {
         self.refresh_if_stale(view, known.channel, now);
         let Some(queue) = self.queues.get_mut(&proxy) else { return 0 };
         queue.update_definition(known);
+        queue.close_rivals_of_webhook(&mut self.consumers, out);
         queue.forget_cancelled(view);
         queue.pass_time(view, now);
         let index = self.indexes.entry(queue.definition.channel).or_default();

@@ -13,6 +13,8 @@ use crate::types::{
 /// Answers are exact as of some applied index; a later call may see a later index, never an earlier
 /// one. Unknown or removed ids give `None`.
 ///
+/// A spent job, which waits for room among the dead letters, counts as a dead letter here, and so as settled.
+///
 /// A method has a default only if it follows from the others, so that no implementation can forget one.
 pub trait StateView {
     /// The first event at or after `from` that the proxy has not settled.
@@ -45,6 +47,9 @@ pub trait StateView {
 
     /// How many events the proxy waits for.
     fn pending(&self, proxy: ProxyId) -> u64;
+
+    /// How many spent jobs the proxy has.
+    fn spent(&self, proxy: ProxyId) -> u64;
 
     /// An event that is pending somewhere or retained as history, if its record is in memory. Most events
     /// of a sealed page have none.
@@ -281,6 +286,8 @@ pub struct ProxyView {
     pub service: ProxyQos,
     /// It is suspended: nothing is delivered.
     pub is_suspended: bool,
+    /// It has a webhook, which alone may get its events.
+    pub has_webhook: bool,
     /// It has type patterns and no filter: see [`StateView::interest`].
     pub selects_by_type: bool,
     /// The holder of an exclusive proxy, if any.

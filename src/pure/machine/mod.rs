@@ -28,13 +28,14 @@
 //!   proxies. Dead letters bypass it, since refusing them would block their proxy.
 //! - The dead-letter channel `X.dead` is created with its first dead letter, and suppliers cannot
 //!   publish to it. An event that one of its proxies dead-letters is `discarded`: there is no
-//!   `X.dead.dead`. Dead letters stay until replayed or dropped; beyond a limit the oldest are
-//!   pushed out, since refusing new ones would block their proxy.
+//!   `X.dead.dead`. Dead letters stay until replayed or dropped. A limit that was set pushes out the
+//!   oldest. A default limit pushes out only consumed ones; without any, a job that is given up stays pending
+//!   as *spent*, and becomes a letter at the end of an entry that has made room.
 //! - A proxy with a `dead_letter_channel` appends its dead letters there as new events with the old
 //!   payload keys. One that this channel cannot keep goes to `X.dead` after all.
 //! - A dead letter is replayed as a new event with the old payload key, either to all proxies or
 //!   only to the one that dead-lettered it (the others settle it as `skipped` in the same step).
-//!   Limits apply as to a publish.
+//!   It passes the limits on pending events.
 //! - An event type has an id in its channel while events of it are retained. A publish beyond the
 //!   channel's limit on types is refused; dead letters keep their type regardless.
 //! - `@system` is created by the first `Announce`, with a fixed id. It has no lanes and no dead-letter
@@ -46,7 +47,6 @@
 //! - A token's digest belongs to one user or member cluster. Rights are stored here, but checked in
 //!   `access`. Only the owner of a lane is checked here, because two users may ask for one name at once.
 //! - A webhook belongs to one proxy. It follows that proxy through a seek, and is deleted with it.
-//!   Other consumers may attach to the proxy, and then share its events with the webhook.
 //!
 //! Handled elsewhere: payloads (`storage`), events in flight (`dispatch`) and connections
 //! (`session`).
@@ -83,6 +83,7 @@ mod reply;
 mod restored;
 mod shared;
 mod snapshot;
+mod spent_jobs;
 mod stack_traces;
 mod state;
 mod state_hash;
@@ -139,6 +140,7 @@ pub use old_rules::{OldRule, SWITCHED_OFF};
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;
 pub use proxy::outcomes::RecordedOutcome;
+pub use proxy::spent::{LetterNote, SpentJobs};
 pub use quotas::{QuotaAccount, unknown_quota};
 pub use rejections::{no_such_channel, no_webhook, unknown_access_key, unknown_user};
 pub use rejections::{no_system_channel, reserved_name, system_is_read_only};

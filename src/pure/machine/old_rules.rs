@@ -78,6 +78,11 @@ old_rules! {
     TimeoutsIncludeTheDelay until V19,
     /// An event whose times leave no moment for delivery is accepted.
     ImpossibleTimesAreAccepted until V19,
+    /// A new dead letter pushes out the oldest at the default limits too, so it is not recorded which letters were
+    /// acknowledged.
+    DefaultLimitsPushOutLetters until V19,
+    /// A full channel refuses the replay of a dead letter.
+    ReplayedLettersNeedRoom until V19,
 }
 
 #[cfg(feature = "planted-bugs")]
@@ -113,6 +118,10 @@ impl Machine {
         let rule = OldRule::QuotasCountReplays;
         if earlier.follows(rule) && !level.follows(rule) {
             self.recount_quotas();
+        }
+        let rule = OldRule::DefaultLimitsPushOutLetters;
+        if earlier.follows(rule) && !level.follows(rule) {
+            self.note_earlier_acks_of_letters();
         }
     }
 

@@ -33,6 +33,7 @@ impl Machine {
             Arc::make_mut(&mut proxy).renumber(moved);
             self.proxies.insert(moved(id), proxy);
         }
+        self.with_spent_jobs = self.with_spent_jobs.iter().map(|id| moved(*id)).collect();
         let webhooks = std::mem::take(&mut self.webhooks).into_iter();
         self.webhooks = webhooks.map(|(id, webhook)| (moved(id), webhook)).collect();
         for channel in self.channels.values_mut().map(Arc::make_mut) {

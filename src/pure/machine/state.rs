@@ -65,6 +65,8 @@ pub struct Machine {
     pub(super) level: ProtocolLevel,
     /// Derived. The machine for best-effort events opens no lanes, and counts none.
     pub(super) lane_counts: LaneCounts,
+    /// The proxies that have spent jobs, and some that had them during this entry; derived.
+    pub(super) with_spent_jobs: BTreeSet<ProxyId>,
     /// Channels by name; derived.
     pub(super) names: BTreeMap<Name, ChannelId>,
     /// Best-effort channels, whose events stay in the leader's memory; derived.
@@ -119,6 +121,7 @@ impl Machine {
             is_held: false,
             level: ProtocolLevel::V12,
             lane_counts: LaneCounts::default(),
+            with_spent_jobs: BTreeSet::new(),
             names: BTreeMap::new(),
             best_effort: BTreeSet::new(),
             is_transient: false,

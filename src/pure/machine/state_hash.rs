@@ -80,6 +80,8 @@ pub(super) enum HashKind {
     Archive = 106,
     RestrictedLane = 107,
     Erased = 108,
+    SpentJobs = 120,
+    AckedLetters = 121,
     IdContent = 125,
     FinishedSubject = 126,
     ClusterHold = 135,

@@ -1,5 +1,7 @@
 //! What a new leader knows about jobs, with the dispatcher on the real machine.
 
+mod spent_jobs;
+
 use proptest::prelude::*;
 
 use crate::dispatch::{

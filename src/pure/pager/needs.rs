@@ -7,10 +7,11 @@ use crate::types::{Discard, SeqRange, Timestamp};
 /// The most pages with expired events that one search finds.
 const EXPIRED_MAX: usize = 16;
 
-/// The sealed pages that trimming, a move task or a limit needs in memory.
+/// The sealed pages that trimming, a move task, a spent job or a limit needs in memory.
 pub(super) fn pages_to_load(machine: &Machine, now: Timestamp) -> Vec<PagePlace> {
     let first_of = |(id, seq)| Some((id, machine.channel(id)?.sealed_at(seq)?.page.range.first));
-    let mut places: Vec<PagePlace> = machine.pages_to_move().filter_map(first_of).collect();
+    let awaited = machine.pages_to_move().chain(machine.pages_of_spent_jobs());
+    let mut places: Vec<PagePlace> = awaited.filter_map(first_of).collect();
     // These may come up again and again, so a search takes the one that has lost the most events.
     let mut incomplete = None;
     for channel in machine.channels() {

@@ -264,6 +264,7 @@ async fn a_report_has_only_what_its_reader_may_see_and_counts_other_consumers() 
         }
     }
 
+    json(&cluster, "proxy suspend default hook").await;
     let mut other = cluster.command(&words("sub default --name hook"));
     let _other = other.stdout(std::process::Stdio::null()).kill_on_drop(true).spawn().expect("run");
     shown(&cluster, |proxy| proxy["webhook"]["other_consumers"] == 1).await;

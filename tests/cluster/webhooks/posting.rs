@@ -164,15 +164,35 @@ async fn a_dead_letter_keeps_its_ids_through_two_replays() {
 }
 
 #[tokio::test]
-async fn a_pull_from_the_proxy_of_a_webhook_gets_a_warning() {
+async fn the_proxy_of_a_webhook_refuses_other_consumers_unless_it_is_suspended() {
     let (cluster, receiver) = (calling_cluster(1).await, Receiver::accepting().await);
     create(&cluster, "hook", &receiver.url, &[]).await;
-    cluster.lines(&["proxy", "create", "default", "plain"]).await;
-    let pull = |name: &'static str| ["pull", "default", "--name", name, "--wait", "0"];
-    // The command gives up a slow lookup, and then has no warning.
-    let warned = async {
-        while !both(&cluster.run(&pull("hook")).await).contains("the webhook of 'hook'") {}
+    let pull = ["pull", "default", "--name", "hook", "--wait", "0"];
+    let sub = ["sub", "default", "--name", "hook", "--max", "1"];
+    for words in [pull, sub] {
+        let (exit, error) = cluster.failure(&words).await;
+        assert!(exit == 3 && error.to_string().contains("has a webhook"), "{error}");
+    }
+    let http = Http::new(&cluster.local.http_addrs()[0]);
+    let refused =
+        http.json("POST", "/v1/channels/default/proxies/hook/pull", json!({})).await.json(403);
+    assert!(refused.to_string().contains("has a webhook"), "{refused}");
+
+    cluster.lines(&["proxy", "suspend", "default", "hook"]).await;
+    cluster.lines(&["pub", "default", "parcel"]).await;
+    assert!(cluster.lines(&pull).await.is_empty());
+    let resume = async {
+        while cluster.one(&["proxy", "show", "default", "hook"]).await["webhook"]["other_consumers"]
+            != 1
+        {}
+        cluster.lines(&["proxy", "resume", "default", "hook"]).await;
     };
-    tokio::time::timeout(SOON, warned).await.expect("a warning in time");
-    assert!(!both(&cluster.run(&pull("plain")).await).contains("webhook"));
+    let (waited, resumed) = tokio::join!(cluster.run(&sub), tokio::time::timeout(SOON, resume));
+    resumed.expect("the subscriber attaches");
+    assert!(
+        waited.stdout.is_empty() && both(&waited).contains("has a webhook"),
+        "{}",
+        both(&waited)
+    );
+    cluster.until("it is posted", |s| s["channels"][0]["proxies"][0]["acked"] == 1).await;
 }

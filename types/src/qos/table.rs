@@ -177,9 +177,9 @@ table! {
     DELETION_PROTECTION = 41, since 15, "deletion_protection" "DeletionProtection", Domain::Flag, default 0, CHANNEL,
         "whether the removal of the channel, and the removal and purge of its proxies, are refused";
     MAX_DEAD_LETTERS = 42, since 15, "max_dead_letters" "MaxDeadLetters", number(1, limits::DEAD_LETTERS_CEILING as i64, "events"), default limits::DEAD_LETTERS_MAX as i64, CHANNEL,
-        "maximum number of the channel's dead letters; above it, a new one pushes the oldest out";
+        "maximum number of the channel's dead letters; at the default, further jobs wait for room, and above a value that was set, a new letter pushes the oldest out";
     MAX_DEAD_LETTER_BYTES = 43, since 15, "max_dead_letter_bytes" "MaxDeadLetterBytes", number(1, BYTES_MAX, "bytes"), default limits::DEAD_LETTER_BYTES_MAX as i64, CHANNEL,
-        "maximum total size of the channel's dead letters; above it, a new one pushes the oldest out";
+        "maximum total size of the channel's dead letters; at the default, further jobs wait for room, and above a value that was set, a new letter pushes the oldest out";
     FAIR_BY_KEY = 44, since 15, "fair_by_key" "FairByKey", Domain::Flag, default 0, ABOVE_EVENT,
         "whether the key with the fewest events in flight is served first";
     MAX_IN_FLIGHT_PER_KEY = 45, since 15, "max_in_flight_per_key" "MaxInFlightPerKey", number(0, limits::CREDIT_EVENTS_MAX as i64, "events"), default 0, ABOVE_EVENT,

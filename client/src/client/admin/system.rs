@@ -48,6 +48,7 @@ impl<N: Net> AdminClient<N> {
             troubled_proxies: overview.troubled_proxies,
             troubled_proxy_count: overview.totals.troubled_proxies,
             held: overview.held,
+            letter_warnings: overview.letter_warnings,
             archives: overview.archives,
             key_index_builds: nodes.key_index_builds,
         }))

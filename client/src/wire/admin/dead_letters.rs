@@ -169,3 +169,25 @@ impl DeadLettersDone {
         self.outcomes.push(outcome);
     }
 }
+
+/// A channel whose dead letters are running out of room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct LetterWarning {
+    /// The channel that the letters come from.
+    pub channel: Name,
+    /// The jobs that were given up, and stay pending until there is room for their letters.
+    pub spent: u64,
+    /// The state, in words.
+    pub message: String,
+    /// How to make room.
+    pub hint: String,
+}
+
+impl LetterWarning {
+    /// Creates the entry.
+    pub fn new(channel: Name, spent: u64, message: String, hint: String) -> LetterWarning {
+        LetterWarning { channel, spent, message, hint }
+    }
+}

@@ -91,6 +91,9 @@ pub struct Overview {
     /// Likewise, the first 20 schedules whose times get no events. Empty without the role `monitor`.
     #[serde(default)]
     pub stalled_schedules: super::ScheduleStallList,
+    /// The 20 channels whose dead letters have the least room, if they fill 80 % of a default limit.
+    #[serde(default)]
+    pub letter_warnings: Vec<super::LetterWarning>,
     /// The archives, by URL. Empty without the role `monitor`.
     #[serde(default)]
     pub archives: Vec<super::ArchiveReport>,

@@ -54,6 +54,9 @@ pub struct StatusReport {
     /// Whether the cluster was restored or recovered, and waits for its release. False in a stale answer.
     #[serde(default)]
     pub held: bool,
+    /// The channels whose dead letters are running out of room. Empty in a stale answer.
+    #[serde(default)]
+    pub letter_warnings: Vec<super::LetterWarning>,
     /// The archives, by URL. Empty in a stale answer.
     #[serde(default)]
     pub archives: Vec<super::ArchiveReport>,

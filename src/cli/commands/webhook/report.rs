@@ -50,8 +50,9 @@ pub fn lines(webhook: &WebhookReport) -> String {
         webhook.last_failure.as_ref().filter(|_| webhook.last_failure != webhook.last_answer);
     lines.extend(earlier.map(|failure| ("failure", answer(failure))));
     if *other_consumers > 0 {
-        let text =
-            format!("other consumers: {other_consumers}; events that they take are not posted");
+        let text = format!(
+            "other consumers: {other_consumers}; they are closed when the webhook is resumed"
+        );
         lines.push(("shared", text));
     }
     lines.iter().map(|(label, text)| format!("{label:<11}{}\n", escape(text))).collect()

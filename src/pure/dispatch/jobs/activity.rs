@@ -105,7 +105,7 @@ impl Facts {
     }
 
     fn condition(&self) -> ProxyCondition {
-        let ProxyActivity { running, oldest_due_ms, .. } = self.activity;
+        let ProxyActivity { running, oldest_due_ms, spent, .. } = self.activity;
         // A failure does not count once its job was cancelled, purged or has expired.
         let failed_last = (self.failed > 0 || self.was_last_attempt)
             && self
@@ -120,6 +120,7 @@ impl Facts {
             || all_failed
             || self.most_failures >= REPEATED_FAILURES
             || self.activity.filter_lacks_name
+            || spent > 0
         {
             ProxyCondition::Failing
         } else if self.lacks_demand && running == 0 && unattended_ms > RECENT_MS {
@@ -160,6 +161,7 @@ impl Dispatcher {
             ..Facts::default()
         };
         facts.activity.waiting_for_room = self.full_outputs(proxy, now).len() as u64;
+        facts.activity.spent = view.spent(proxy);
         facts.activity.delayed = due.unstarted.min(pending);
         facts.activity.oldest_due_ms = due.oldest_ms;
         facts.activity.failed_attempts = failures.map_or(0, |failures| failures.count);

@@ -22,4 +22,5 @@ pub mod ring;
 pub mod serve;
 pub mod timers;
 pub mod users;
+mod webhook;
 pub mod window;

@@ -94,6 +94,8 @@ pub(crate) struct Queue {
     /// How many more events of earlier tenures get an attempt recorded at their first delivery.
     pub(crate) heads_to_count: u32,
     pub(crate) attached: BTreeMap<ConsumerKey, ConsumerIdentity>,
+    /// Those of them that post for the proxy's webhook.
+    pub(crate) of_webhook: BTreeSet<ConsumerKey>,
     /// Attached consumers whose client is back on another connection, each with its key there. They get no
     /// events: a connection through a dead relay is closed only after seconds.
     pub(crate) abandoned: BTreeMap<ConsumerKey, ConsumerKey>,
@@ -150,6 +152,7 @@ impl Queue {
             given_back: SeqRanges::new(),
             lease_check: None,
             attached: BTreeMap::new(),
+            of_webhook: BTreeSet::new(),
             abandoned: BTreeMap::new(),
             silent: BTreeSet::new(),
             left: BTreeMap::new(),
@@ -224,6 +227,7 @@ impl Queue {
     pub fn leave(&mut self, consumer: ConsumerKey, departure: Departure) {
         let identity = self.attached.remove(&consumer);
         self.turns.remove(consumer);
+        self.of_webhook.remove(&consumer);
         self.silent.remove(&consumer);
         self.abandoned.remove(&consumer);
         // Its claim may have been a late one, so that the earlier connection is still in use.

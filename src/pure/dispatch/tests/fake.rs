@@ -113,6 +113,7 @@ impl FakeFacts {
             revision: 1,
             service,
             is_suspended: false,
+            has_webhook: false,
             selects_by_type: false,
             holder: None,
             fencing: 0,
@@ -214,6 +215,10 @@ impl StateView for FakeFacts {
 
     fn pending(&self, proxy: ProxyId) -> u64 {
         FakeFacts::pending(self, proxy).len() as u64
+    }
+
+    fn spent(&self, _: ProxyId) -> u64 {
+        0
     }
 
     fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)> {

@@ -150,7 +150,7 @@ impl Machine {
             self.quota_accounts.ceiling(letter.channel, &[letter.channel]).check(origin)?;
         }
         let failed = work.keeps_ids.then_some(letter.seq);
-        let appended = origin.append_replayed((&slot, kind.borrow()), failed, now);
+        let appended = origin.take_back_letter((&slot, kind.borrow()), failed, now);
         let first = appended.map_err(|exceeded| {
             let refusal = limit_rejection(origin, exceeded);
             work.full = Some(refusal.clone());

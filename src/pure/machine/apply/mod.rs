@@ -31,6 +31,7 @@ mod restricted_lanes;
 mod revise;
 mod seek;
 mod settle;
+mod spent_jobs;
 pub(super) mod step;
 mod subjects;
 mod subscribe;
@@ -104,6 +105,7 @@ impl Machine {
                 place.event = place.event.saturating_add(publish.count);
             }
         }
+        self.make_letters_of_spent_jobs();
         self.trim_to_quotas();
         replies
     }

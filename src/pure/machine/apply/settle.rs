@@ -7,7 +7,8 @@ use crate::leases::{JobRecords, LeaseTable, RunTable};
 use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{
-    Channel, DeadLetter, Machine, Proxy, Reply, Settle, SettlePart, Settled, Slot, is_of_bridge,
+    Channel, DeadLetter, LetterNote, Machine, Proxy, Reply, Settle, SettlePart, Settled, Slot,
+    is_of_bridge,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -90,22 +91,42 @@ impl Machine {
 
     fn settle_parts(&mut self, settle: &Settle) -> Result<Settled, Rejection> {
         let spared = self.spared(settle);
-        let (proxy, channel) = self.proxy_and_channel(settle.proxy)?;
+        let channel = self.proxy_and_channel(settle.proxy)?.1.id();
+        let keeps_letters = !self.level.follows(OldRule::DefaultLimitsPushOutLetters);
         let (mut answer, mut letters) = (Settled::default(), Vec::new());
         for part in &settle.parts {
-            if is_policy_outcome(part.outcome) && settle.revision != proxy.revision() {
-                answer.stale += pending_of(proxy, channel, part);
+            let (proxy, channel) = self.proxy_and_channel(settle.proxy)?;
+            let is_policy = is_policy_outcome(part.outcome);
+            if is_policy && settle.revision != proxy.revision() {
+                answer.stale +=
+                    pending_of(proxy, channel, &part.sequences).map(|r| r.len()).sum::<u64>();
                 continue;
             }
             free_subjects(proxy, channel, part);
-            settle_part(proxy, channel, part, &mut answer, &mut letters);
+            if is_policy && !proxy.spent.is_empty() {
+                // Dispatch takes spent jobs for settled, so its ranges may cover them.
+                let others = part.sequences.iter().map(|range| proxy.spent.others(range));
+                let sequences = others.flat_map(|set| Vec::from_iter(set.iter())).collect();
+                let part = SettlePart { outcome: part.outcome, sequences, reason: String::new() };
+                settle_part(proxy, channel, &part, &mut answer, &mut letters);
+            } else if keeps_letters
+                && part.outcome == Outcome::DeadLettered
+                && channel.is_ordinary()
+            {
+                self.give_up_jobs(settle.proxy, part, &mut answer)?;
+            } else {
+                if keeps_letters && part.outcome == Outcome::Acked && channel.is_dead_letters() {
+                    let acked = SeqRanges::from_iter(pending_of(proxy, channel, &part.sequences));
+                    channel.letters.acked.insert_all(&acked);
+                }
+                settle_part(proxy, channel, part, &mut answer, &mut letters);
+            }
         }
-        let channel = channel.id();
         if answer.settled > 0 {
             self.touched.insert(channel);
         }
         self.forward_dead_letters(settle.proxy, &mut letters);
-        answer.dead_letters = self.append_dead_letters(channel, letters);
+        answer.dead_letters = answer.dead_letters.or(self.append_dead_letters(channel, letters));
         if spared > 0 {
             *self.spared.entry(settle.proxy).or_default() += spared;
         }
@@ -113,7 +134,10 @@ impl Machine {
     }
 
     /// A proxy and its channel, both mutable.
-    fn proxy_and_channel(&mut self, id: ProxyId) -> Result<(&mut Proxy, &mut Channel), Rejection> {
+    pub(super) fn proxy_and_channel(
+        &mut self,
+        id: ProxyId,
+    ) -> Result<(&mut Proxy, &mut Channel), Rejection> {
         let proxy = self.proxies.get_mut(&id).ok_or_else(unknown_proxy)?;
         let channel = self.channels.get_mut(&proxy.channel());
         let channel = channel.ok_or_else(unknown_channel)?;
@@ -121,7 +145,7 @@ impl Machine {
     }
 
     /// Appends dead letters of channel `origin` to its dead-letter channel, made if need be.
-    fn append_dead_letters(
+    pub(super) fn append_dead_letters(
         &mut self,
         origin: ChannelId,
         letters: Vec<Letter>,
@@ -130,7 +154,7 @@ impl Machine {
             return None;
         }
         let name = self.channel(origin)?.name().dead_letter();
-        let limit = self.channel(origin)?.dead_letter_limit();
+        let limit = self.channel(origin)?.pushing_letter_limit();
         let id = match self.names.get(&name) {
             Some(id) => *id,
             None => self.add_channel(name, DeadLetter::qos()),
@@ -145,8 +169,7 @@ impl Machine {
         let last = channel.next_seq() - 1;
         let excess = channel.excess_dead_letters(limit);
         if !excess.is_empty() {
-            channel.letters.counts.pushed_out += excess.count();
-            self.take_dead_letters(id, &excess, Outcome::Discarded);
+            self.push_out_letters(id, &excess);
         }
         self.touched.insert(id);
         Some((id, SeqRange { first, last }))
@@ -158,7 +181,7 @@ impl Machine {
         for range in sequences.iter() {
             let Some(range) = offered(proxy, channel, range) else { continue };
             for seq in range.first..=range.last {
-                if !proxy.settled.is_settled(seq) {
+                if proxy.is_live(seq) {
                     proxy.count_attempt(seq);
                 }
             }
@@ -171,7 +194,7 @@ impl Machine {
         let (proxy, channel) = self.proxy_and_channel(id)?;
         for &(seq, delay) in events {
             let is_offered = offered(proxy, channel, SeqRange::one(seq)).is_some();
-            if is_offered && !proxy.settled.is_settled(seq) {
+            if is_offered && proxy.is_live(seq) {
                 let known = proxy.delays.entry(seq).or_default();
                 *known = delay.max(*known);
             }
@@ -248,7 +271,11 @@ fn set_pending<T: Clone + Eq>(
     for (range, record) in records.iter() {
         let Some(range) = offered(proxy, channel, range) else { continue };
         for pending in proxy.settled.unsettled(range.first, range.last) {
-            table.set(pending, record.clone());
+            if proxy.spent.is_empty() {
+                table.set(pending, record.clone());
+            } else {
+                proxy.spent.others(pending).iter().for_each(|live| table.set(live, record.clone()));
+            }
         }
     }
     *table_of(proxy) = table;
@@ -292,9 +319,14 @@ pub(super) fn offered(proxy: &Proxy, channel: &Channel, range: SeqRange) -> Opti
     (first <= last).then_some(SeqRange { first, last })
 }
 
-fn pending_of(proxy: &Proxy, channel: &Channel, part: &SettlePart) -> u64 {
-    let ranges = part.sequences.iter().filter_map(|range| offered(proxy, channel, range));
-    ranges.flat_map(|r| proxy.settled.unsettled(r.first, r.last)).map(|r| r.len()).sum()
+/// Those of `events` that are pending for the proxy.
+fn pending_of(
+    proxy: &Proxy,
+    channel: &Channel,
+    events: &SeqRanges,
+) -> impl Iterator<Item = SeqRange> {
+    let ranges = events.iter().filter_map(|range| offered(proxy, channel, range));
+    ranges.flat_map(|range| proxy.settled.unsettled(range.first, range.last))
 }
 
 /// With `keep_first`, records which events a proxy with a filter is about to finish. Once they are settled,
@@ -369,28 +401,43 @@ fn collect_dead_letters(
     reason: &str,
     letters: &mut Vec<Letter>,
 ) {
-    let reason = cut(reason, limits::DEAD_LETTER_REASON_BYTES_MAX);
     for seq in range.first..=range.last {
-        let Some(slot) = channel.slot(seq).filter(|slot| !slot.is_erased()) else { continue };
-        let letter = DeadLetter {
-            channel: channel.id(),
-            proxy: proxy.id(),
-            proxy_name: proxy.name().clone(),
-            seq,
-            attempts: proxy.attempts(seq),
-            reason: reason.to_string(),
-        };
-        let earlier = channel.provenance(seq);
-        let past = proxy.qos.dead_letter_channel().map(|_| {
-            Provenance::new(
-                Some(QueueName::new(channel.name().clone(), proxy.name().clone())),
-                earlier.map_or(slot.accepted, |past| past.sent),
-                letter.attempts.saturating_add(earlier.map_or(0, |past| past.attempts)),
-                earlier.is_some_and(|past| past.was_moved),
-            )
-        });
-        letters.push((slot, channel.type_of(&slot), letter, past));
+        letters.extend(letter_of(proxy, channel, seq, note_of(proxy, seq, reason)));
     }
+}
+
+/// What the dead letter of an event says that is given up now.
+pub(super) fn note_of(proxy: &Proxy, seq: Seq, reason: &str) -> LetterNote {
+    let reason = cut(reason, limits::DEAD_LETTER_REASON_BYTES_MAX).to_string();
+    LetterNote { attempts: proxy.attempts(seq), reason }
+}
+
+/// The dead letter of an event whose record is in memory. An erased event has none.
+pub(super) fn letter_of(
+    proxy: &Proxy,
+    channel: &Channel,
+    seq: Seq,
+    LetterNote { attempts, reason }: LetterNote,
+) -> Option<Letter> {
+    let slot = channel.slot(seq).filter(|slot| !slot.is_erased())?;
+    let letter = DeadLetter {
+        channel: channel.id(),
+        proxy: proxy.id(),
+        proxy_name: proxy.name().clone(),
+        seq,
+        attempts,
+        reason,
+    };
+    let earlier = channel.provenance(seq);
+    let past = proxy.qos.dead_letter_channel().map(|_| {
+        Provenance::new(
+            Some(QueueName::new(channel.name().clone(), proxy.name().clone())),
+            earlier.map_or(slot.accepted, |past| past.sent),
+            attempts.saturating_add(earlier.map_or(0, |past| past.attempts)),
+            earlier.is_some_and(|past| past.was_moved),
+        )
+    });
+    Some((slot, channel.type_of(&slot), letter, past))
 }
 
 /// The beginning of `text`, at most `bytes` long.

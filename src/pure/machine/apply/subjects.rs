@@ -82,6 +82,7 @@ impl Machine {
     fn make_obsolete(&mut self, id: ProxyId, seq: Seq) {
         if self.is_pending(id, seq)
             && let Some(proxy) = self.proxies.get_mut(&id)
+            && !proxy.spent.contains(seq)
         {
             Arc::make_mut(proxy).obsolete.insert(seq);
             self.touched.insert(proxy.channel());

@@ -1,20 +1,22 @@
 //! The metadata of dead letters, stored beside their channel's slots, and counters of those that
 //! are gone.
 //!
-//! A dead letter is kept until it is replayed or dropped, whether or not it was consumed. Only when
-//! the channel exceeds its limit are the oldest pushed out, and counted.
+//! A dead letter is kept until it is replayed or dropped. A limit that was set pushes out the oldest, and
+//! counts them. A default limit pushes out only letters that were acknowledged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::Channel;
 use super::slot::{Slot, Tally};
+use crate::machine::old_rules::OldRule;
 use crate::machine::shared;
 use crate::machine::state_hash::{self, HashKind, HashSum};
 #[cfg(not(test))]
 use crate::types::limits::{DEAD_LETTER_BYTES_MAX, DEAD_LETTERS_MAX};
-use crate::types::{ChannelId, Name, PayloadKey, ProxyId, Qos, QosKey, Seq};
+use crate::types::{ChannelId, Name, PayloadKey, ProxyId, Qos, QosKey, Seq, SeqRange, SeqRanges};
 
 /// Few, so that tests get there.
 #[cfg(test)]
@@ -74,6 +76,9 @@ pub struct DeadLetters {
     #[serde(with = "shared")]
     letters: BTreeMap<Seq, Arc<DeadLetter>>,
     pub counts: DeadLetterCounts,
+    /// The letters that a proxy of their channel has acknowledged. Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub acked: SeqRanges,
     #[serde(skip)]
     sum: HashSum,
     /// How many letters have each payload; derived.
@@ -91,6 +96,7 @@ impl DeadLetters {
             channel,
             letters,
             counts,
+            acked: SeqRanges::new(),
             sum: HashSum::default(),
             payloads: BTreeMap::new(),
             repeated_bytes: 0,
@@ -151,15 +157,7 @@ impl DeadLetters {
     pub fn remove(&mut self, seq: Seq) {
         if let Some(letter) = self.letters.remove(&seq) {
             self.sum.remove(self.term(seq, &letter));
-        }
-    }
-
-    /// The limits for the dead letters of a channel with this QoS.
-    pub fn limit(qos: &Qos) -> Tally {
-        let value = |key: QosKey, default| qos.value(key).map_or(default, i64::unsigned_abs);
-        Tally {
-            events: value(QosKey::MAX_DEAD_LETTERS, DEAD_LETTERS_MAX),
-            bytes: value(QosKey::MAX_DEAD_LETTER_BYTES, DEAD_LETTER_BYTES_MAX),
+            self.acked.remove_range(SeqRange::one(seq));
         }
     }
 
@@ -182,7 +180,10 @@ impl DeadLetters {
     pub fn hash(&self) -> u64 {
         let DeadLetterCounts { replayed, dropped, pushed_out, lost } = self.counts;
         let counts = [self.channel.0, replayed, dropped, pushed_out, lost];
-        self.sum.value().wrapping_add(state_hash::of_words(HashKind::LetterCounts, counts))
+        let acked = (!self.acked.is_empty())
+            .then(|| state_hash::of_value(HashKind::AckedLetters, &(self.channel, &self.acked)));
+        let counts = state_hash::of_words(HashKind::LetterCounts, counts);
+        self.sum.value().wrapping_add(counts).wrapping_add(acked.unwrap_or(0))
     }
 
     /// Whether decoded letters can be those of a channel whose next event has this sequence.
@@ -206,5 +207,38 @@ impl DeadLetters {
     /// Recomputes the cached hash sum, as after decoding.
     pub fn resum(&mut self) {
         self.sum = self.letters.iter().map(|(seq, letter)| self.term(*seq, letter)).collect();
+    }
+}
+
+impl Channel {
+    /// How many of this channel's dead letters are kept.
+    pub fn dead_letter_limit(&self) -> Tally {
+        let value = |key: QosKey, default| self.qos.value(key).map_or(default, i64::unsigned_abs);
+        Tally {
+            events: value(QosKey::MAX_DEAD_LETTERS, DEAD_LETTERS_MAX),
+            bytes: value(QosKey::MAX_DEAD_LETTER_BYTES, DEAD_LETTER_BYTES_MAX),
+        }
+    }
+
+    /// The parts of that limit beyond which any letter is pushed out. The others are `u64::MAX`.
+    pub(in crate::machine) fn pushing_letter_limit(&self) -> Tally {
+        self.letter_limit_that(true)
+    }
+
+    /// The parts of that limit at which spent jobs wait. The others are `u64::MAX`.
+    pub(in crate::machine) fn holding_letter_limit(&self) -> Tally {
+        self.letter_limit_that(false)
+    }
+
+    fn letter_limit_that(&self, pushes: bool) -> Tally {
+        let all_push = self.slots.level.follows(OldRule::DefaultLimitsPushOutLetters);
+        let part = |key: QosKey, limit| {
+            if pushes == (all_push || self.qos.value(key).is_some()) { limit } else { u64::MAX }
+        };
+        let limit = self.dead_letter_limit();
+        Tally {
+            events: part(QosKey::MAX_DEAD_LETTERS, limit.events),
+            bytes: part(QosKey::MAX_DEAD_LETTER_BYTES, limit.bytes),
+        }
     }
 }

@@ -105,7 +105,9 @@ impl Machine {
 
     /// Discards the proxy's pending events among `sequences`; returns how many.
     fn discard(&mut self, id: ProxyId, sequences: &SeqRanges) -> u64 {
-        let Some(proxy) = self.proxy(id) else { return 0 };
+        let Some(proxy) = self.proxies.get_mut(&id).map(Arc::make_mut) else { return 0 };
+        // A discard would spare them.
+        sequences.iter().for_each(|range| proxy.spent.remove(range));
         let before = proxy.counts().get(Outcome::Discarded);
         let part = SettlePart {
             outcome: Outcome::Discarded,

@@ -550,8 +550,33 @@ impl Channel {
     /// `failed`, the sequence that became the dead letter, it remembers its first sequence.
     pub(super) fn append_replayed(
         &mut self,
+        event: (&Slot, TypeRef),
+        failed: Option<Seq>,
+        now: Timestamp,
+    ) -> Result<Seq, ExceededLimit> {
+        self.append_again(event, failed, self.room(0), now)
+    }
+
+    /// Like [`Channel::append_replayed`], for a letter that returns to its own channel. It passes the limits on
+    /// pending events, because spent jobs may fill those until letters are replayed.
+    pub(super) fn take_back_letter(
+        &mut self,
+        event: (&Slot, TypeRef),
+        failed: Option<Seq>,
+        now: Timestamp,
+    ) -> Result<Seq, ExceededLimit> {
+        let mut room = self.room(0);
+        if !self.slots.level.follows(OldRule::ReplayedLettersNeedRoom) {
+            (room.bytes, room.events) = (u64::MAX, 0);
+        }
+        self.append_again(event, failed, room, now)
+    }
+
+    fn append_again(
+        &mut self,
         (slot, kind): (&Slot, TypeRef),
         failed: Option<Seq>,
+        room: QueueLimit,
         now: Timestamp,
     ) -> Result<Seq, ExceededLimit> {
         let (waiting, seq) = (self.proxies.len() as u32, self.next_seq());
@@ -561,8 +586,7 @@ impl Channel {
         let start = Timestamp(seq.saturating_sub(first));
         let mark = DeliveryAttributes { priority: slot.mark.priority, start, stop, again: true };
         let arrival = std::iter::once(slot.arrival(mark, kind));
-        let (count, exceeded) =
-            self.slots.append((slot.key(), now), waiting, self.room(0), arrival);
+        let (count, exceeded) = self.slots.append((slot.key(), now), waiting, room, arrival);
         self.accepted += count;
         exceeded.map_or(Ok(seq), Err)
     }
@@ -575,11 +599,6 @@ impl Channel {
     /// The number of pending events beyond which it discards some, or 0 if it never does.
     pub(in crate::machine) fn discard_limit(&self) -> u64 {
         if self.admission.reject_new_events { 0 } else { self.admission.max_queue_length }
-    }
-
-    /// How many of this channel's dead letters are kept.
-    pub fn dead_letter_limit(&self) -> Tally {
-        DeadLetters::limit(&self.qos)
     }
 
     /// The oldest dead letters, as far as there are more than may be kept.

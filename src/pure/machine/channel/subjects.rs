@@ -167,7 +167,7 @@ impl Channel {
         // What a proxy with a filter has settled, it may never have selected. A bridge only forwards events.
         let will_not_run_it = |proxy: &Arc<Proxy>| {
             let has_settled = proxy.content_filter().is_none() && proxy.settled.is_settled(seq);
-            (has_settled || seq < proxy.start_seq())
+            (has_settled || proxy.spent.contains(seq) || seq < proxy.start_seq())
                 && proxy.selection.interest.wants(kind.borrow())
                 && !is_of_bridge(proxy.name())
         };

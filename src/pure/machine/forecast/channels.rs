@@ -149,13 +149,16 @@ fn last_values(machine: &Machine, channel: &Channel) -> u64 {
     channel.subject_usage().events.saturating_sub(channel.expired_last_count(machine.stamp))
 }
 
-/// The dead letters beyond the channel's limits, which the next one pushes out, and all its dead letters.
+/// The dead letters beyond the channel's limits, which the next one or its spent jobs push out, and all its dead
+/// letters.
 fn excess_letters(machine: &Machine, channel: &Channel) -> (u64, u64) {
     machine.channel_by_name(&channel.name().dead_letter()).map_or((0, 0), |letters| {
-        (
-            letters.excess_dead_letters(channel.dead_letter_limit()).count(),
-            letters.dead_letter_count(),
-        )
+        let (mut limit, kept) = (channel.pushing_letter_limit(), letters.retained());
+        let spent = machine.spent_jobs(channel.id());
+        limit.events = limit.events.saturating_sub(spent);
+        limit.bytes =
+            limit.bytes.saturating_sub(spent.saturating_mul(kept.bytes / kept.events.max(1)));
+        (letters.excess_dead_letters(limit).count(), letters.dead_letter_count())
     })
 }
 

@@ -135,6 +135,7 @@ fn stricter_property(old: &Channel, new: &Channel) -> Option<QosKey> {
     let (was, is) = (old.admission().history, new.admission().history);
     let replaces_more = new.replaces_subjects()
         && (!old.replaces_subjects() || new.keeps_latest() != old.keeps_latest());
+    let (old_letters, letters) = (old.pushing_letter_limit(), new.pushing_letter_limit());
     let changes = [
         (of_history(QosKey::HISTORY_EVENTS), is.events < was.events),
         (of_history(QosKey::HISTORY_BYTES), is.bytes < was.bytes),
@@ -149,8 +150,8 @@ fn stricter_property(old: &Channel, new: &Channel) -> Option<QosKey> {
         of_admins(Side::Consumer, QosKey::MAX_EVENTS_PER_CONSUMER),
         of_channel(QosKey::TIMEOUT),
         of_channel(QosKey::MAX_EVENTS_PER_CONSUMER),
-        of_channel(QosKey::MAX_DEAD_LETTERS),
-        of_channel(QosKey::MAX_DEAD_LETTER_BYTES),
+        (QosKey::MAX_DEAD_LETTERS, letters.events < old_letters.events),
+        (QosKey::MAX_DEAD_LETTER_BYTES, letters.bytes < old_letters.bytes),
     ];
     changes.into_iter().find(|(_, is_stricter)| *is_stricter).map(|(key, _)| key)
 }

@@ -5,6 +5,7 @@ pub mod ledger;
 pub mod outcomes;
 pub mod sequences;
 pub mod settled;
+pub mod spent;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use self::filter::{FilterState, Selection};
 use self::settled::Settled;
+use self::spent::SpentJobs;
 use super::state_hash::{self, HashKind, HashSum};
 use crate::leases::{JobRecords, LeaseTable};
 use crate::types::{
@@ -82,6 +84,9 @@ pub struct Proxy {
     /// section, which builds before protocol version 16 lack.
     #[serde(skip)]
     pub(crate) obsolete: SeqRanges,
+    /// Serialized in a separate snapshot section, which builds before protocol version 19 lack.
+    #[serde(skip)]
+    pub(super) spent: SpentJobs,
     /// Not replicated: the seeks that this process has applied.
     #[serde(skip)]
     pub(super) seeks: Seeks,
@@ -130,6 +135,7 @@ impl Proxy {
             leases: LeaseTable::default(),
             jobs: JobRecords::default(),
             obsolete: SeqRanges::new(),
+            spent: SpentJobs::default(),
             seeks: Seeks::default(),
         }
     }
@@ -244,6 +250,16 @@ impl Proxy {
         self.delays.get(&seq).copied()
     }
 
+    /// Its pending events that wait for room among the dead letters.
+    pub fn spent(&self) -> &SpentJobs {
+        &self.spent
+    }
+
+    /// Whether an event that was offered to it may still be delivered.
+    pub(super) fn is_live(&self, seq: Seq) -> bool {
+        !self.settled.is_settled(seq) && !self.spent.contains(seq)
+    }
+
     /// The lease records of its unsettled events.
     pub fn leases(&self) -> &LeaseTable {
         &self.leases
@@ -291,6 +307,7 @@ impl Proxy {
             && self.leases.is_empty()
             && self.jobs.run_count() == 0
             && self.obsolete.is_empty()
+            && self.spent.is_empty()
         {
             return;
         }
@@ -306,6 +323,7 @@ impl Proxy {
             self.jobs.attempts.remove(range);
             self.jobs.failures.remove(range);
             self.obsolete.remove_range(range);
+            self.spent.remove(range);
         }
     }
 
@@ -338,7 +356,10 @@ impl Proxy {
             .map(|run| state_hash::of_words(HashKind::Obsolete, [self.id.0, run.first, run.last]));
         let jobs = (!self.jobs.is_empty())
             .then(|| state_hash::of_value(HashKind::Jobs, &(self.id, &self.jobs)));
+        let spent = (!self.spent.is_empty())
+            .then(|| state_hash::of_value(HashKind::SpentJobs, &(self.id, &self.spent)));
         state_hash::of_value(HashKind::ProxyDefinition, &definition)
+            .wrapping_add(spent.unwrap_or(0))
             .wrapping_add(leases.chain(obsolete).chain(jobs).collect::<HashSum>().value())
             .wrapping_add(hold)
             .wrapping_add(activity)
@@ -364,6 +385,7 @@ impl Proxy {
     pub(super) fn resum(&mut self) {
         let terms = self.attempts.iter().map(|(seq, n)| attempts_term(self.id, *seq, *n));
         self.attempts_sum = terms.collect();
+        self.spent.recount();
     }
 }
 

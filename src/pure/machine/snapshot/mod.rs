@@ -18,6 +18,7 @@ mod moves;
 mod pages;
 mod rates;
 mod sections;
+mod spent_jobs;
 mod subjects;
 mod versions;
 

@@ -14,6 +14,7 @@ use super::sections::{
     BridgeSection, DatedSection, JobSection, LabelSection, LearnedSection, LeaseSection,
     PredecessorSection, RetrySection, ThinSection, UpdateSection, WebhookSection,
 };
+use super::spent_jobs::SpentSection;
 use super::subjects::{OrderSection, SubjectSection};
 use super::{SnapshotError, put, rates, take};
 use crate::machine::{Channel, Machine, ProtocolLevel};
@@ -327,5 +328,12 @@ pub(super) const SECTIONS: &[Section] = &[
         is_needed: Machine::is_held,
         write: |machine, out| put(out, &machine.is_held),
         read: |machine, rest| take(rest).map(|read| machine.is_held = read),
+    },
+    // Spent jobs, and the dead letters that were acknowledged.
+    Section {
+        version: 43,
+        is_needed: SpentSection::is_needed,
+        write: |machine, out| put(out, &SpentSection::of(machine)),
+        read: |machine, rest| take(rest).map(|read: SpentSection| read.restore(machine)),
     },
 ];

@@ -34,6 +34,7 @@ mod redefine;
 mod restored;
 mod scattered;
 mod scripts;
+mod spent_jobs;
 mod stack_traces;
 mod stored;
 pub mod subjects;

@@ -117,10 +117,12 @@ fn expire_lanes(machines: &MachinePair, now: Timestamp) -> Option<Command> {
     (!lanes.is_empty()).then_some(Command::ExpireLanes { lanes })
 }
 
-/// Trims expired history on idle channels; on the others, publishing trims it.
+/// Trims expired history on idle channels; on the others, publishing trims it. Spent jobs that have room
+/// need an entry too, because each turns only so many into letters.
 fn trim_history(machine: &Machine, now: Timestamp) -> Option<Command> {
     let old = machine.channels().filter(|channel| channel.has_old_history(now));
     let channels: Vec<ChannelId> =
         old.take(limits::CHANNEL_SWEEP_MAX).map(|channel| channel.id()).collect();
-    (!channels.is_empty()).then_some(Command::TrimHistory { channels })
+    (!channels.is_empty() || machine.has_room_for_spent_jobs())
+        .then_some(Command::TrimHistory { channels })
 }

@@ -29,6 +29,12 @@ pub(super) fn metrics(
     let backlogs =
         machine.proxies(id).map(|proxy| share(machine.pending(proxy), proxy.service().max_events));
     let letters = machine.channel_by_name(&channel.name().dead_letter());
+    if letters.is_some() {
+        let help =
+            "Jobs that were given up, and stay pending until the dead letters have room for them.";
+        let labels = [("channel", channel.name().as_str())];
+        sample.gauge_of("spent_jobs", help, &labels, machine.spent_jobs(id) as f64);
+    }
     let letters = letters.map(Channel::retained).unwrap_or_default();
     let letters_max = channel.dead_letter_limit();
     let types = channel.offered_types().count() as u64;

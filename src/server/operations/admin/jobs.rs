@@ -274,6 +274,9 @@ fn check_given_up(
     proxy: &Proxy,
     seq: Seq,
 ) -> Result<(), Rejection> {
+    if proxy.spent().contains(seq) {
+        return Ok(());
+    }
     if machine.is_pending(proxy.id(), seq) {
         // The settlement has tried to load the event's page.
         if channel.is_sealed(seq) {

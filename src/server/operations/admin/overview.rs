@@ -2,6 +2,7 @@
 
 mod clocks;
 mod differences;
+mod letters;
 mod troubled;
 
 use std::cmp::Reverse;
@@ -44,6 +45,7 @@ impl AdminContext {
             let mut overview = admin.times();
             add_channels(&mut overview, &machines, &principal, &query);
             add_webhooks(&mut overview, &machines, &principal, admin.webhook_handle());
+            overview.letter_warnings = letters::warnings(machines.replicated(), &principal);
             if query.last_hour || query.last_hour_of.is_some() {
                 let channels = summed_channels(&machines, &principal, query.last_hour_of.as_ref());
                 overview.last_hour =

@@ -58,6 +58,9 @@ impl Driver {
         let Attachment::Durable(proxy) = consumer.attachment else { return };
         let (identity, pulls) = (consumer.identity, consumer.pulls);
         consumer.is_webhook = kind == SessionKind::Internal && pulls;
+        if consumer.is_webhook {
+            self.dispatcher.mark_webhook(proxy, key);
+        }
         if kind == SessionKind::Claiming && state.leases(proxy).is_some() {
             self.dispatcher.protect(proxy, key, Protected { identity, pulls });
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::core::machine::{Calendar, Channel, Machine, Proxy, RecordedOutcome, Slot};
+use crate::core::machine::{Calendar, Channel, LetterNote, Machine, Proxy, RecordedOutcome, Slot};
 use crate::types::{
     Interest, Name, OnFilterError, Outcome, ProxyId, ProxyQos, QosKey, Seq, Timestamp,
 };
@@ -87,6 +87,8 @@ pub(super) struct ProxyFacts {
     /// The latest dead letter that the proxy made of the event, if it is still kept.
     pub dead_letter: Option<DeadLetterPlace>,
     pub dead_letter_channel: Option<Name>,
+    /// What the event's dead letter will say, if it waits for room.
+    pub spent: Option<LetterNote>,
 }
 
 /// Where an event stands in a proxy's ledger.
@@ -125,6 +127,7 @@ impl ProxyFacts {
                 filter_errors: proxy.filter_errors().count,
                 standing: standing(machine, channel, proxy, seq),
                 dead_letter: letters.remove(&proxy.id()),
+                spent: seq.and_then(|seq| proxy.spent().note(seq)),
                 dead_letter_channel: proxy.qos().dead_letter_channel().cloned(),
             }
         };

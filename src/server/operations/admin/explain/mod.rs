@@ -116,6 +116,11 @@ impl AdminContext {
             let mut proxies = ProxyFacts::of(machine, channel, &proxies, seq);
             for proxy in &mut proxies {
                 proxy.has_webhook = machines.replicated().webhook(proxy.id).is_some();
+                if let Some(note) = &mut proxy.spent
+                    && !principal.meets(Need::to_read(name, only))
+                {
+                    note.reason.clear();
+                }
             }
             Ok::<_, Rejection>((
                 ChannelFacts::new(channel, seq, now, machine.calendar()),

@@ -1,6 +1,7 @@
 //! The sentences about a whole proxy, and the summary of a report.
 
 use super::facts::ChannelFacts;
+use super::pending::LETTERS_FULL;
 use super::{Case, add_error, count, duration, time};
 use crate::core::dispatch::{EventState as Pending, Explanation, Wait};
 use crate::types::{ProxyCondition, Seq, advice};
@@ -10,11 +11,15 @@ impl Case<'_> {
     /// Says why the proxy is idle or behind.
     pub(super) fn overview(&self) -> ProxyExplanation {
         let Some(live) = self.live else { return self.changed_meanwhile() };
+        let spent = live.activity.spent;
         let delivered = live.in_flight + live.delayed;
         let has_more =
             delivered == 0 || delivered + live.unstarted + live.waiting_for_key < live.pending;
         let mut explanation = match (&live.event, live.blocked) {
             (_, Some(Wait::Resume)) => self.waits("The proxy", Wait::Resume),
+            (None, _) if spent > 0 => {
+                self.say(EventState::Waiting, LETTERS_FULL, "No other event is pending.".into())
+            }
             (None, _) => self.idle(live),
             (Some((_, state @ Pending::Waiting(Wait::Unreadable(_)))), _) => {
                 self.pending_state("The oldest", state)
@@ -27,10 +32,14 @@ impl Case<'_> {
         if let Some(oldest) = oldest {
             explanation.reason = format!("{} {}", self.backlog(live, oldest), explanation.reason);
         }
+        if spent > 0 {
+            let subject = format!("The jobs that were given up, {spent} by now, are");
+            explanation.reason = format!("{} {}", self.lack_of_room(&subject), explanation.reason);
+        }
         self.add_condition(&mut explanation, live);
         explanation.reason.push_str(&self.filtered_so_far());
         (explanation.details.pending, explanation.details.oldest_pending) =
-            (Some(live.pending), oldest);
+            (Some(live.pending + spent), oldest);
         explanation
     }
 

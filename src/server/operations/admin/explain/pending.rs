@@ -9,9 +9,30 @@ use crate::core::machine::is_of_bridge;
 use crate::types::{JobReport, JobState, OnFilterError, ProxyCondition, Timestamp, advice};
 use crate::wire::admin::{EventState, ProxyExplanation};
 
+/// The cause of a job that waits for room among the dead letters.
+pub(super) const LETTERS_FULL: &str = "dead_letters_full";
+
 impl Case<'_> {
+    /// Says what spent jobs wait for. `subject` names them, and has the verb.
+    pub(super) fn lack_of_room(&self, subject: &str) -> String {
+        let channel = &self.channel.name;
+        format!(
+            "{subject} not delivered, but pending until the channel's dead letters have room. Fix the cause \
+             and run {}, or run {}.",
+            advice!(dead_replay_all, channel),
+            advice!(dead_drop_all, channel)
+        )
+    }
+
     /// Explains the event, which is pending.
     pub(super) fn pending(&self) -> ProxyExplanation {
+        if let Some(note) = &self.proxy.spent {
+            let reason = format!("The event was given up. {}", self.lack_of_room("It is"));
+            let mut explanation = self.say(EventState::Waiting, LETTERS_FULL, reason);
+            let why = Some(&note.reason).filter(|reason| !reason.is_empty());
+            add_error(&mut explanation, "The reason", why);
+            return explanation;
+        }
         let Some((_, state)) = self.live.and_then(|live| live.event.as_ref()) else {
             return self.changed_meanwhile();
         };

@@ -79,6 +79,7 @@ impl Facts {
             standing,
             dead_letter: None,
             dead_letter_channel: None,
+            spent: None,
         };
         let live = Explanation {
             lacking_name: None,

@@ -33,7 +33,7 @@ fn sentences(report: &WebhookReport, failure: Option<&WebhookAnswer>) -> String 
     }
     if report.other_consumers > 0 {
         let others = count(report.other_consumers, "other consumer");
-        text += &format!(" It shares the proxy with {others}, whose events are not posted.");
+        text += &format!(" Resuming it closes the {others} of the proxy.");
     }
     text
 }

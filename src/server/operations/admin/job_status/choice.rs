@@ -66,7 +66,14 @@ pub(super) fn candidate(
     });
     let is_offered = (proxy.start_seq()..channel.next_seq()).contains(&seq);
     let fate = match is_offered.then(|| machine.recorded_outcome(proxy, seq)) {
-        Some(_) if machine.is_pending(proxy.id(), seq) => Fate::Pending,
+        // Who waits for the result of a spent job must learn that it has failed.
+        Some(_) if machine.is_pending(proxy.id(), seq) => {
+            proxy.spent().note(seq).map_or(Fate::Pending, |note| Fate::DeadLetter {
+                reason: format!("{} (its letter waits for room)", note.reason),
+                attempts: note.attempts,
+                accepted_us: None,
+            })
+        }
         Some(RecordedOutcome::Known(outcome)) => match outcome {
             Outcome::Acked => Fate::Acked,
             Outcome::Filtered => return None,

@@ -26,6 +26,7 @@ export function proxyTrouble(activity = {}) {
       return { tone: "bad", text: `a job has run for ${duration(longest_running_ms)}` };
     case "failing":
       if (activity.filter_lacks_name) return { tone: "bad", text: "its filter reads a name that no event has had" };
+      if (activity.spent > 0) return { tone: "bad", text: "failed jobs wait for room: replay or drop dead letters" };
       return { tone: "bad", text: plural(failed_attempts, "failed attempt") };
     case "abandoned":
       return { tone: "warn", text: `no worker, and an event has waited ${duration(oldest_due_ms)}` };
