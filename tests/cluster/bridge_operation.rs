@@ -44,7 +44,7 @@ async fn the_successor_of_a_hung_leader_imports_and_the_old_one_takes_nothing_ba
 #[tokio::test]
 async fn a_bridge_keeps_its_backlog_when_its_token_address_and_channels_change() {
     let [site, hub] = clusters([1; 2]).await;
-    hub.lines(&["clusters", "add", "eu"]).await;
+    hub.lines(&["clusters", "add", "eu", "--publish", "*", "--consume", "*"]).await;
     let old_way = Forwarder::start(hub.local.servers()).await.unwrap();
     let token = rotate(&hub, "eu").await;
     let legs = ["--export", "default", "--import", "default", "--peer-token-file", &token];
@@ -77,7 +77,7 @@ async fn a_bridge_keeps_its_backlog_when_its_token_address_and_channels_change()
 #[tokio::test]
 async fn a_member_changes_and_removes_its_import_and_is_told_what_it_drops() {
     let [site, hub] = clusters([1; 2]).await;
-    hub.lines(&["clusters", "add", "eu"]).await;
+    hub.lines(&["clusters", "add", "eu", "--publish", "*", "--consume", "*"]).await;
     let token = rotate(&hub, "eu").await;
     add(&site, &hub.servers(), &["--import", "default", "--peer-token-file", &token]).await;
     until_bridge(&site, "the bridge runs", caught_up).await;
@@ -131,7 +131,7 @@ async fn a_bridge_drains_two_full_quotas_and_waits_in_order_at_one() {
 #[tokio::test]
 async fn a_removed_bridge_and_a_finished_pub_leave_nothing_at_the_hub() {
     let [site, hub] = clusters([1; 2]).await;
-    hub.lines(&["clusters", "add", "eu"]).await;
+    hub.lines(&["clusters", "add", "eu", "--publish", "*", "--consume", "*"]).await;
     let token = rotate(&hub, "eu").await;
     let legs = ["--export", "default", "--import", "default", "--peer-token-file", &token];
     add(&site, &hub.servers(), &legs).await;
@@ -163,7 +163,7 @@ async fn a_removed_bridge_and_a_finished_pub_leave_nothing_at_the_hub() {
 #[tokio::test]
 async fn what_a_member_may_not_relay_is_a_dead_letter_and_crosses_with_its_identity_once_it_may() {
     let [shop, region, hub] = clusters([1; 3]).await;
-    hub.lines(&["clusters", "add", "region"]).await;
+    hub.lines(&["clusters", "add", "region", "--publish", "*", "--consume", "*"]).await;
     let token = rotate(&hub, "region").await;
     add(&region, &hub.servers(), &["--export", "default", "--peer-token-file", &token]).await;
     add(&shop, &region.servers(), &["--export", "default"]).await;

@@ -202,7 +202,10 @@ async fn greet(addr: &str, token: &str) -> Result<NodeId, Rejection> {
 #[tokio::test]
 async fn a_member_clusters_token_is_verified_before_the_welcome() {
     let cluster = cluster(3, &[]).await;
-    let added = cluster.lines(&["clusters", "add", "eu"]).await.remove(0);
+    let added = cluster
+        .lines(&["clusters", "add", "eu", "--publish", "*", "--consume", "*"])
+        .await
+        .remove(0);
     let token = added["token"].as_str().unwrap();
     for node in &cluster.local.nodes {
         for addr in [&node.ready.client_addr, &node.ready.admin_addr] {

@@ -69,7 +69,9 @@ impl World {
         let global = world.testbeds[0].servers().join(",");
         let add =
             ["bridge", "add", "up", "--to", &global, "--export", CHANNEL, "--import", CHANNEL];
-        world.testbeds[0].command(&["clusters", "add", NAMES[1]]).await?;
+        world.testbeds[0]
+            .command(&["clusters", "add", NAMES[1], "--publish", "*", "--consume", "*"])
+            .await?;
         let token = world.rotate_token().await?;
         world.testbeds[1].command(&[&add[..], &["--peer-token-file", &token]].concat()).await?;
         world.testbeds[2].command(&add).await?;

@@ -60,11 +60,11 @@ pub enum Clusters {
 pub struct ClusterAdd {
     /// Name to register the cluster under.
     pub name: Name,
-    /// Channels it may publish to; `*` matches any text.
-    #[arg(long, value_name = "CHANNEL,…", default_value = "*")]
+    /// Channels it may publish to; `*` matches any text [default: none].
+    #[arg(long, value_name = "CHANNEL,…", default_value = "", hide_default_value = true)]
     pub publish: ChannelSet,
-    /// Channels it may consume from; `*` matches any text.
-    #[arg(long, value_name = "CHANNEL,…", default_value = "*")]
+    /// Channels it may consume from; `*` matches any text [default: none].
+    #[arg(long, value_name = "CHANNEL,…", default_value = "", hide_default_value = true)]
     pub consume: ChannelSet,
     /// Let it pass on the events of other clusters. It can then name any origin.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::flag)]

@@ -96,7 +96,10 @@ async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
     let _archiver = cluster.spawn(&["archive", "run", cluster.path("archive").to_str().unwrap()]);
     let http = http(&cluster, 0);
     http.get("/v1/node").await.json(200);
-    let member = cluster.lines(&["clusters", "add", "eu"]).await.remove(0);
+    let member = cluster
+        .lines(&["clusters", "add", "eu", "--publish", "*", "--consume", "*"])
+        .await
+        .remove(0);
     let token = member["token"].as_str().unwrap().into();
     let member =
         AdminClient::new(AdminOptions { token, ..AdminOptions::new(cluster.local.servers()) });
