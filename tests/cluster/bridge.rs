@@ -255,13 +255,13 @@ async fn an_import_that_lost_its_proxy_brings_what_is_retained_once_and_says_so(
 #[tokio::test]
 async fn a_member_with_a_token_of_its_own_is_served_and_known() {
     let [here, there] = clusters([1; 2]).await;
-    let added = there.lines(&["clusters", "add", "eu"]).await;
+    let added = there.lines(&["clusters", "add", "eu", "--publish", "*", "--consume", "*"]).await;
     let dir = tempfile::tempdir().expect("make a directory");
     let file = dir.path().join("token");
     std::fs::write(&file, added[0]["token"].as_str().expect("a token")).expect("write the token");
     let file = file.to_str().expect("UTF-8");
     let words = ["--export", "default", "--import", "default", "--peer-token-file", file];
-    add(&here, &there.servers(), &[&words[..], &["--known-as", "eu"]].concat()).await;
+    add(&here, &there.servers(), &words).await;
     until_bridge(&here, "the bridge runs", caught_up).await;
     there.lines(&["pub", "default", "not for here", "--to", "us,asia"]).await;
     here.lines(&["pub", "default", "hello"]).await;

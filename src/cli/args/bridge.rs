@@ -105,7 +105,7 @@ pub struct BridgeAdd {
     #[arg(long, value_name = "[CHANNEL:]EXPR", allow_hyphen_values = true, requires = "import")]
     pub import_filter: Vec<String>,
     /// Name of this cluster in `pub --to`. Events addressed only to other clusters are not
-    /// imported; without this flag, no addressed event is.
+    /// imported [default: the name of the member that the token belongs to].
     #[arg(long, value_name = "NAME")]
     pub known_as: Option<Name>,
     /// Take over the exports of BRIDGE while it has been disconnected for several seconds.

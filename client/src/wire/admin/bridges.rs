@@ -194,6 +194,9 @@ pub struct PeerLegs {
     pub may_relay: bool,
     /// Always true. A bridge of release 0.6.0 calls `update_import` only if it is.
     pub takes_updates: bool,
+    /// The caller's name, if it is a member cluster. A bridge without `known_as` goes by it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<Name>,
     /// One for each question, in their order.
     pub legs: Vec<PeerLeg>,
 }

@@ -23,9 +23,10 @@ use crate::support::log::debug;
 use crate::support::planted::{Bug, planted};
 use crate::transport::Net;
 use crate::types::{
-    BridgeId, ClusterId, Code, Direction, Leg, PinnedClusters, Rejection, Start, Subscription,
-    Timestamp, TokenDigest, advice, limits,
+    BridgeId, ClusterId, Code, Direction, Leg, Name, PinnedClusters, Rejection, Start,
+    Subscription, Timestamp, TokenDigest, advice, limits,
 };
+use crate::wire::admin::PeerLegs;
 use aqueduct_client::unstable::KnownMembers;
 
 /// The pauses before a bridge or a leg is restarted.
@@ -190,11 +191,11 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             {
                 return Err(rejection);
             }
-            Ok(())
+            self.known_as().await
         };
         let connected =
             tokio::try_join!(biased; local_client, self.peer(Some(peer), patience), admitted);
-        let (local_client, peer_client, ()) = match connected {
+        let (local_client, peer_client, known_as) = match connected {
             Ok(clients) => clients,
             Err(rejection) if rejection.code == Code::WrongCluster => {
                 return rejection.hint(RESEED_HINT);
@@ -206,12 +207,9 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             self.status.leg(&key_of(leg), LegState::Beginning);
         }
         self.status.link(BridgeState::Running, None);
-        let legs = self
-            .bridge
-            .spec()
-            .legs
-            .iter()
-            .map(|leg| self.supervise_leg(leg, bond, &local_client, &peer_client));
+        let legs = self.bridge.spec().legs.iter().map(|leg| {
+            self.supervise_leg(leg, (bond, known_as.as_ref()), &local_client, &peer_client)
+        });
         tokio::select! { biased;
             ended = self.watch(remote, local) => ended,
             never = self.report() => match never {},
@@ -271,6 +269,17 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
     /// Whether the bridge has the token of a member cluster.
     fn is_member(&self) -> bool {
         TokenDigest::of(&self.bridge.spec().token).is_some()
+    }
+
+    /// The name by which events address this cluster: the given one, or else that of its token. An import that
+    /// ran without it would pass over those events for good.
+    async fn known_as(&self) -> Result<Option<Name>, Rejection> {
+        let spec = self.bridge.spec();
+        let imports = spec.legs.iter().any(|leg| leg.way == Direction::Import);
+        if spec.known_as.is_some() || !imports || !self.is_member() {
+            return Ok(spec.known_as.clone());
+        }
+        Ok(standing_at_peer(&self.peer_admin).await?.member)
     }
 
     /// Reports this cluster's status to the peer at intervals, and asks it about the imports more
@@ -336,13 +345,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         let peer = self.peer_admin.clone();
         Box::new(move || {
             let peer = peer.clone();
-            Box::pin(async move {
-                match peer.peer_legs(Vec::new(), None).await {
-                    Ok(answer) => Ok(answer.value.may_relay),
-                    Err(AdminError::Refused(why)) => Err(why),
-                    Err(error) => Err(Rejection::new(Code::NoLeader, error.to_string())),
-                }
-            })
+            Box::pin(async move { standing_at_peer(&peer).await.map(|answer| answer.may_relay) })
         })
     }
 
@@ -350,13 +353,13 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
     async fn supervise_leg(
         &self,
         leg: &Leg,
-        bond: PinnedClusters,
+        identity: (PinnedClusters, Option<&Name>),
         local_client: &Client,
         peer_client: &Client,
     ) {
         let pair = self.pair.filter(|_| leg.way == Direction::Export);
         let Some(primary) = pair.and_then(|pair| pair.primary) else {
-            return self.run_leg(leg, bond, local_client, peer_client).await;
+            return self.run_leg(leg, identity, local_client, peer_client).await;
         };
         loop {
             self.status.leg(&key_of(leg), LegState::Standby);
@@ -364,7 +367,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             self.status.leg(&key_of(leg), LegState::Beginning);
             tokio::select! { biased;
                 () = self.wait_reconnected(primary) => {}
-                () = self.run_leg(leg, bond, local_client, peer_client) => {}
+                () = self.run_leg(leg, identity, local_client, peer_client) => {}
             }
         }
     }
@@ -392,7 +395,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
     async fn run_leg(
         &self,
         leg: &Leg,
-        bond: PinnedClusters,
+        (bond, known_as): (PinnedClusters, Option<&Name>),
         local_client: &Client,
         peer_client: &Client,
     ) {
@@ -410,7 +413,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
             source: self.source(leg, peer),
             transform: Transform {
                 way: leg.way,
-                known_as: spec.known_as.clone(),
+                known_as: known_as.cloned(),
                 beside: pair.and_then(|pair| pair.other_peer),
                 source: from,
                 destination: to,
@@ -462,6 +465,15 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         }
         env.sleep(BACKOFF.pause(*attempt, env.random())).await;
         *attempt += 1;
+    }
+}
+
+/// Asks the peer what it knows of this cluster.
+async fn standing_at_peer<N: Net>(peer: &AdminClient<N>) -> Result<PeerLegs, Rejection> {
+    match peer.peer_legs(Vec::new(), None).await {
+        Ok(answer) => Ok(answer.value),
+        Err(AdminError::Refused(why)) => Err(why),
+        Err(error) => Err(Rejection::new(Code::NoLeader, error.to_string())),
     }
 }
 

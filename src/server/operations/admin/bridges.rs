@@ -120,21 +120,22 @@ impl AdminContext {
         let spec = bridge.spec();
         let mut check = BridgeCheck::default();
         let mut warn = |message: String, hint: &str| check.warnings.push((message, hint.into()));
-        let imports = spec.legs.iter().any(|leg| leg.way == Direction::Import);
-        if imports && spec.known_as.is_none() && TokenDigest::of(&spec.token).is_some() {
-            let message =
-                "without --known-as, events that are addressed to this cluster are not imported";
-            warn(
-                message.into(),
-                &format!("give its name as a member: {}", advice!(bridge_set_known_as, name)),
-            );
-        }
         if !self.is_original(&bridge) {
             return Ok(check);
         }
         let (peer, cluster) = (self.admin_of_peer(&bridge), self.events_cluster());
         match ask_peer(&peer, &cluster, &bridge, None).await {
             Ok(answer) => {
+                let imports = spec.legs.iter().any(|leg| leg.way == Direction::Import);
+                let has_name = spec.known_as.is_some() || answer.member.is_some();
+                if imports && !has_name && TokenDigest::of(&spec.token).is_some() {
+                    warn(
+                        "the other cluster's release does not tell a member its name, so events that \
+                         are addressed to this cluster are not imported"
+                            .into(),
+                        &format!("give the name with {}", advice!(bridge_set_known_as, name)),
+                    );
+                }
                 for (leg, at_peer) in spec.legs.iter().zip(answer.legs) {
                     let Some(Rejection { message, hint, .. }) = at_peer.refusal else { continue };
                     let (way, channel) = (leg.way, leg.source());

@@ -29,6 +29,8 @@ impl AdminContext {
             let message = format!("a bridge has at most {} legs", limits::BRIDGE_LEGS_MAX);
             return Err(Rejection::new(Code::BadRequest, message));
         }
+        let member = member_name(principal);
+        let known_as = known_as.or(member);
         let (may_relay, found): (bool, Vec<_>) = self.replica().read(|machine| {
             let may_relay = match principal {
                 Principal::Cluster(member) => machine.member_extras(&member.name).relay,
@@ -55,7 +57,7 @@ impl AdminContext {
             other => PeerLeg { refusal: other.err(), ..PeerLeg::default() },
         };
         let legs = found.into_iter().zip(queries).map(leg).collect();
-        Ok(PeerLegs { may_relay, takes_updates: true, legs })
+        Ok(PeerLegs { may_relay, takes_updates: true, member: member.cloned(), legs })
     }
 
     /// Records that `cluster` imports through a proxy, and returns another cluster that does so too.
@@ -166,6 +168,13 @@ fn find_leg<'a>(
     existing.map(|proxy| find_import(machine, principal, channel, proxy)).transpose()
 }
 
+fn member_name(principal: &Principal) -> Option<&Name> {
+    match principal {
+        Principal::Cluster(member) => Some(&member.name),
+        _ => None,
+    }
+}
+
 /// The commands that change the proxy of an import. Every release can read them.
 fn import_commands(
     machine: &Machine,
@@ -177,7 +186,7 @@ fn import_commands(
     let proxy = find_import(machine, principal, channel, proxy)?;
     let old = proxy.types();
     let new = update.applied_to(old);
-    let filter = addressed(new.filter(), known_as);
+    let filter = addressed(new.filter(), known_as.or(member_name(principal)));
     let target = || Target::Proxy(proxy.id());
     let mut commands = Vec::new();
     if filter.as_deref() != old.filter() {
