@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::http::client::Http;
-use crate::support::{Cluster, both, cluster};
+use crate::support::{Cluster, both, cluster, secured_cluster};
 
 const PROXY: &str = "/v1/channels/q/proxies/workers";
 
@@ -138,4 +138,18 @@ async fn only_a_job_without_progress_is_called_stuck() {
     tokio::time::timeout(Duration::from_secs(120), stuck).await.unwrap();
     settle(&http, json!({"ack": [silent]})).await;
     assert_eq!(condition().await, "ok");
+}
+
+#[tokio::test]
+async fn the_right_to_publish_cancels_a_job_only_by_an_id_of_its_own() {
+    let cluster = secured_cluster(1, "").await;
+    let token = cluster.add_user("shop", &["--publish", "default"]).await;
+    run(&cluster, "proxy create default w").await;
+    run(&cluster, "pub default x --count 1 --quiet").await;
+    run(&cluster, "pub default x --id 2").await;
+    for (job, code) in [("1..2", 3), ("--id=1", 3), ("--id=2", 0)] {
+        let output = cluster.run_as(&token, &["jobs", "cancel", "default", "w", job]).await;
+        assert_eq!(output.status.code(), Some(code), "{job}: {output:?}");
+    }
+    assert_eq!(run(&cluster, "proxy show default w").await["pending"], 1);
 }

@@ -80,7 +80,8 @@ Example:
     /// Cancel jobs, whether they wait or run
     #[command(
         after_help = "The jobs become `skipped`, and publish nothing. A worker with `interrupt` \
-        tells its handler within five seconds.
+        tells its handler within five seconds. Sequences need the right `manage`; for --id, `publish` \
+        is enough.
 
 Examples:
   aqueduct jobs cancel orders billing 17

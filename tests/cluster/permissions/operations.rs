@@ -117,7 +117,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ),
         ("Identities", orders(json!({"seqs": [1]})), VIEW),
         ("GiveUpJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
-        ("CancelJobs", orders(json!({"proxy": "missing", "seqs": [1]})), PUBLISH_OR_MANAGE),
+        ("CancelJobs", orders(json!({"proxy": "missing", "seqs": [1]})), MANAGE),
         ("CancelJobs", orders(json!({"proxy": "bridge.x", "seqs": [1]})), MANAGE),
         ("CancelJob", orders(json!({"proxy": "missing", "job": {"id": "a"}})), PUBLISH_OR_MANAGE),
         (

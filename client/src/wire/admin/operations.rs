@@ -923,7 +923,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     /// Settles jobs as `skipped`, whether they wait or run. A worker that runs one can no longer renew its
     /// lease or publish with it.
     pub fn cancel_jobs(&channel: Name, &proxy: Name, seqs: Vec<Seq>) -> Answer<JobsCancelled> = CancelJobs {
-        kind: Idempotent, on: Leader, needs: of_cancellation(channel, proxy),
+        kind: Idempotent, on: Leader, needs: manage(channel),
         record: performed(Other("jobs"), "cancelled", Some(channel), proxy), outcome: Some(Jobs(&answer.value)),
         draft: None,
         handler: call.changed(admin.cancel_jobs(&channel, &proxy, seqs).await)
@@ -936,7 +936,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
         kind: Idempotent, on: Leader, needs: of_cancellation(channel, proxy),
         record: performed(Other("jobs"), "cancelled", Some(channel), proxy), outcome: Some(Jobs(&answer.value)),
         draft: None,
-        handler: call.changed(admin.cancel_job_by_id(&channel, &proxy, &id, from).await)
+        handler: call.changed(admin.cancel_job_by_id(caller, &channel, &proxy, &id, from).await)
     }
 
     /// Reads some retained events of `from..end`, and records those that no member has as lost. With `dry_run`,
@@ -978,7 +978,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
         kind: Idempotent, on: Leader, needs: of_cancellation(channel, proxy),
         record: performed(Other("jobs"), "cancelled", Some(channel), proxy), outcome: Some(Jobs(&answer.value)),
         draft: None,
-        handler: call.changed(admin.cancel_job(&channel, &proxy, &job).await)
+        handler: call.changed(admin.cancel_job(caller, &channel, &proxy, &job).await)
     }
 
     /// Reads applied log entries after the index `after`, in the form in which an archive stores them. Without

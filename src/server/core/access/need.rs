@@ -195,7 +195,7 @@ fn of_creation<'a>(channel: &'a Name, proxy: &'a ProxySpec) -> Need<'a> {
     }
 }
 
-/// Whoever may enqueue a job may cancel it, but not what a bridge is to export.
+/// Whoever may enqueue a job may cancel it by its id, but not what a bridge is to export.
 fn of_cancellation<'a>(channel: &'a Name, proxy: &Name) -> Need<'a> {
     if is_of_bridge(proxy) {
         manage(channel)

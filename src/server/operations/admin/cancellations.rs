@@ -12,10 +12,11 @@ use super::job_status::{ENTRIES_MAX, Place, id_of};
 use super::jobs::distinct;
 use super::rejections::no_longer_leader;
 use super::scan::{Candidates, Criteria, Selected};
+use crate::core::access::{Need, Principal};
 use crate::core::delivery::committed_cancellation;
 use crate::core::machine::{CancelledJobs, Channel, Command, Proxy};
 use crate::support::reports::id_filter;
-use crate::types::{Code, Name, ProxyId, QosKey, Rejection, Seq, advice, limits};
+use crate::types::{Code, Name, ProxyId, QosKey, Rejection, Right, Seq, advice, limits};
 use crate::wire::admin::{JobRef, JobStage, JobsCancelled};
 
 /// How long the id of a cancelled job is known in a channel without results.
@@ -108,6 +109,7 @@ impl AdminContext {
     /// Cancels the job that a sequence chooses among those with an id, or else all pending ones.
     pub(crate) async fn cancel_job(
         &self,
+        caller: &Principal,
         channel: &Name,
         proxy: &Name,
         job: &JobRef,
@@ -121,16 +123,30 @@ impl AdminContext {
         let chosen = Vec::from_iter(found.job.map(|job| job.seq));
         let seqs =
             if job.seq.is_some() || found.pending.is_empty() { chosen } else { found.pending };
-        self.cancel_found(channel, proxy, seqs).await
+        self.cancel_found((caller, &job.id), channel, proxy, seqs).await
     }
 
+    /// Cancels the jobs that were found under `id`. An event without an id has its sequence as one, which anybody
+    /// can guess, so that needs what a bare sequence needs.
     async fn cancel_found(
         &self,
+        (caller, id): (&Principal, &str),
         channel: &Name,
         proxy: &Name,
         mut seqs: Vec<Seq>,
     ) -> Result<JobsCancelled, Rejection> {
         seqs.truncate(limits::JOBS_PER_REQUEST_MAX as usize);
+        if let Some(seq) = id.parse::<Seq>().ok().filter(|seq| seqs.contains(seq))
+            && let Err(refusal) = caller.decide(Need::AnyOf(&[Right::Manage], channel))
+        {
+            let read = self.read_some(channel, BTreeSet::from([seq])).await?;
+            let mut events = read.events.iter().filter_map(|retained| retained.event.decode().ok());
+            if !events.any(|event| event.id().is_some_and(|own| own == id)) {
+                return Err(
+                    refusal.hint("the job has no id of its own, and a sequence needs `manage`")
+                );
+            }
+        }
         if seqs.is_empty() {
             Ok(JobsCancelled::default())
         } else {
@@ -142,6 +158,7 @@ impl AdminContext {
     /// the page that begins at `from`.
     pub(crate) async fn cancel_job_by_id(
         &self,
+        caller: &Principal,
         channel: &Name,
         name: &Name,
         id: &str,
@@ -156,7 +173,7 @@ impl AdminContext {
             let found =
                 self.find_job(Place { channel, proxy: name, results: None }, &id.into()).await?;
             found.unreadable.filter(|_| found.pending.is_empty()).map_or(Ok(()), Err)?;
-            return self.cancel_found(channel, name, found.pending).await;
+            return self.cancel_found((caller, id), channel, name, found.pending).await;
         }
         let mut found = Vec::new();
         if from.is_none() {
@@ -188,7 +205,11 @@ impl AdminContext {
             unfinished.next = Some(selected.next).filter(|next| *next < end);
             found = matches(selected)?;
         }
-        if found.is_empty() { Ok(unfinished) } else { self.cancel_jobs(channel, name, found).await }
+        if found.is_empty() {
+            Ok(unfinished)
+        } else {
+            self.cancel_found((caller, id), channel, name, found).await
+        }
     }
 }
 

@@ -191,7 +191,7 @@ struct CancelJobsRequest {
 
 /// Cancel jobs, whether they wait or run
 ///
-/// They become `skipped`. It needs the right `publish` or `manage`, and is safe to repeat.
+/// They become `skipped`. An id needs the right `publish` or `manage`, and sequences need `manage`. It is safe to repeat.
 #[utoipa::path(post, path = "/v1/channels/{channel}/proxies/{proxy}/jobs/cancel", tag = "proxies",
     request_body(content = CancelJobsRequest, description = "The jobs."),
     responses((status = 200, description = "What was found.", body = Answer<JobsCancelled>)))]
