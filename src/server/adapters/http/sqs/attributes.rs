@@ -114,6 +114,10 @@ fn normalize(domain: Domain, text: &str, default: &str) -> std::result::Result<S
         Domain::Policy if text.trim().is_empty() => Ok(String::new()),
         Domain::Policy => match serde_json::from_str(text) {
             Ok(Value::Object(members)) if members.is_empty() => Ok(String::new()),
+            Ok(policy) if denies(&policy) => Err(
+                "Aqueduct does not enforce a policy, so it takes none with the effect Deny. Give users only the rights that they need"
+                    .into(),
+            ),
             Ok(Value::Object(_)) if text.len() <= POLICY_BYTES_MAX => Ok(text.into()),
             _ => Err(format!("Use a JSON object of at most {POLICY_BYTES_MAX} bytes")),
         },
@@ -275,6 +279,19 @@ impl Call {
     }
 }
 
+/// Whether a part of an access policy has the effect `Deny`. The parser has limited its depth.
+fn denies(policy: &Value) -> bool {
+    let is = |text: &str, word: &str| text.trim().eq_ignore_ascii_case(word);
+    match policy {
+        Value::Array(items) => items.iter().any(denies),
+        Value::Object(members) => members.iter().any(|(name, value)| {
+            (is(name, "Effect") && value.as_str().is_some_and(|effect| is(effect, "Deny")))
+                || denies(value)
+        }),
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -291,6 +308,19 @@ mod tests {
             (CONTENT_DEDUPLICATION, "true", false, Err(Kind::AttributeName)),
             (REDRIVE, " { } ", false, Ok(Some(""))),
             ("Policy", "[]", false, Err(Kind::AttributeValue)),
+            ("Policy", r#"{"Statement":{"Effect":"Deny"}}"#, false, Err(Kind::AttributeValue)),
+            (
+                "Policy",
+                r#"{"Statement":[{"Effect":"Allow"},{"effect":"deny"}]}"#,
+                false,
+                Err(Kind::AttributeValue),
+            ),
+            (
+                "Policy",
+                r#"{"Statement":[{"Sid":"Deny"}]}"#,
+                false,
+                Ok(Some(r#"{"Statement":[{"Sid":"Deny"}]}"#)),
+            ),
             ("KmsMasterKeyId", "", false, Ok(Some(""))),
             ("KmsMasterKeyId", "alias/aws/sqs", false, Err(Kind::AttributeValue)),
             ("QueueArn", "arn", false, Err(Kind::AttributeName)),
