@@ -140,11 +140,11 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     Scheduler(Scheduler),
     /// Print the definitions of the cluster as TOML, without secrets
     #[command(after_help = "Examples:
-  aqueduct export > cluster.toml
+  aqueduct export --base-dir . > cluster.toml
   aqueduct export --channels 'shop.*' > shop.toml
 
 A user without a role gets the channels that it manages.")]
-    Export(DefinitionScope),
+    Export(Export),
     /// Make the cluster match a file of definitions
     #[command(after_help = "Examples:
   aqueduct apply cluster.toml --dry-run

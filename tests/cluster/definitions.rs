@@ -129,8 +129,24 @@ async fn every_kind_is_created_changed_and_removed_as_its_export_shows() {
     for text in [&first, &second] {
         write(&cluster, "all.toml", text);
         run(&cluster, "apply all.toml --yes", 0).await;
-        assert_eq!(run(&cluster, "export", 0).await, *text);
+        let url_file = "webhook.url_file = \"secrets/shop.failed/alarm.url\"\nwebhook.secret_file";
+        let hidden = text.replace("/alarm\"", "/***\"").replace("webhook.secret_file", url_file);
+        assert_eq!(run(&cluster, "export", 0).await, hidden);
         assert_eq!(changes(&cluster, "apply all.toml --prune").await, json!([]));
+    }
+
+    // An export keeps the cluster's URL without its file, and brings the webhook back with it.
+    write(&cluster, "all.toml", &run(&cluster, "export", 0).await);
+    assert_eq!(changes(&cluster, "apply all.toml").await, json!([]));
+    write(&cluster, "all.toml", &run(&cluster, "export --base-dir .", 0).await);
+    let url = fs::read_to_string(cluster.path("secrets/shop.failed/alarm.url")).unwrap();
+    let other = url.trim().replace("/alarm", "/other");
+    run(&cluster, &format!("webhook set shop.failed alarm --url {other}"), 0).await;
+    assert_eq!(changes(&cluster, "apply all.toml").await.as_array().unwrap().len(), 1);
+    assert_eq!(changes(&cluster, "apply all.toml").await, json!([]));
+    fs::remove_file(cluster.path("secrets/shop.failed/alarm.url")).unwrap();
+    for directory in ["secrets", "secrets/shop.failed"] {
+        assert_eq!(fs::read_to_string(cluster.path(directory).join(".gitignore")).unwrap(), "*\n");
     }
 
     // No report shows the query of a URL.

@@ -19,6 +19,17 @@ pub struct DefinitionScope {
 
 #[derive(Debug, Args)]
 #[non_exhaustive]
+pub struct Export {
+    /// Write the URLs of webhooks, whose paths can be secrets, into the directory `secrets` of this
+    /// one, where `apply` reads them [default: write no files].
+    #[arg(long, value_name = "DIR")]
+    pub base_dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub scope: DefinitionScope,
+}
+
+#[derive(Debug, Args)]
+#[non_exhaustive]
 pub struct Apply {
     /// The TOML file, or - for stdin.
     pub file: PathBuf,

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use serde::Serialize;
 
 use super::receive::rfc3339;
@@ -9,6 +10,7 @@ use crate::args::{CertInit, Common};
 use crate::server::tls::{Issued, init_certificates};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::{self, escape};
+use crate::support::secret_dir;
 
 /// The output of `cert init`. Paths are absolute, since nodes run in other directories.
 #[derive(Serialize)]
@@ -24,8 +26,13 @@ struct Report {
 
 /// Runs `cert init`.
 pub fn init(common: &Common, flags: &CertInit) -> Result<Exit, Failure> {
+    let is_for_secrets = secret_dir::is_for_secrets(&flags.dir);
     let issued = init_certificates(&flags.dir, &flags.host, flags.days)
         .map_err(|error| Failure::usage(error.message).hint(error.hint))?;
+    if is_for_secrets {
+        secret_dir::create(&flags.dir)
+            .with_context(|| format!("cannot write a .gitignore into {}", flags.dir.display()))?;
+    }
     if !issued.dropped_hosts.is_empty() {
         let dropped = issued.dropped_hosts.join(", ");
         eprintln!("warning: unlike the old certificate, this one is not for {}", escape(&dropped));

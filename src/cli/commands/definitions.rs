@@ -43,7 +43,7 @@ use self::order::Order;
 use self::plan::Change;
 use self::secrets::Secrets;
 use self::source::Source;
-use crate::args::{Apply, Common, DefinitionScope, Format};
+use crate::args::{Apply, Common, DefinitionScope, Export, Format};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{confirm, connect, output};
 use crate::types::{ChannelSet, ClusterId, Name, Timestamp, limits};
@@ -55,8 +55,8 @@ const IN_FLIGHT: usize = limits::ADMIN_REQUESTS_MAX - 2;
 const STAKES_MAX: usize = 10;
 
 /// Runs `export`.
-pub async fn export(common: &Common, flags: &DefinitionScope) -> Result<Exit, Failure> {
-    let scope = scope(flags);
+pub async fn export(common: &Common, flags: &Export) -> Result<Exit, Failure> {
+    let scope = scope(&flags.scope);
     let (admin, id) = connect::admin_at_leader(common).await?;
     let mut cluster = read::overview(&admin).await?;
     let is_wanted = |name: &Name| {
@@ -71,13 +71,14 @@ pub async fn export(common: &Common, flags: &DefinitionScope) -> Result<Exit, Fa
             output::warn(&message, "dead_letter_channel names a channel that a file can define");
         }
     }
-    if names.is_empty() && !flags.no_channels {
+    if names.is_empty() && !flags.scope.no_channels {
         output::warn("no channel is exported", "check --channels, and the right `manage`");
     }
     read::channels(&admin, id, &names, &mut cluster).await?;
     cluster.definitions.retain(|key, _| {
         scope.has(key) && (key.channel.is_some() || cluster.rights.role.is_some())
     });
+    secrets::export_urls(&mut cluster.definitions, flags.base_dir.as_deref())?;
     let text = render::file(&cluster.definitions);
     if text.len() > limits::DEFINITIONS_BYTES_MAX {
         output::warn("this export is too large for `apply`", "split it with --channels");

@@ -12,5 +12,6 @@ pub mod options;
 pub mod output;
 pub mod parent;
 pub mod patterns;
+pub mod secret_dir;
 pub mod token;
 pub mod values;

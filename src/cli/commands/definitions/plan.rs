@@ -155,11 +155,16 @@ pub fn plan(file: &File, cluster: &Cluster, pruned: Option<&Scope>) -> Plan {
     Plan { changes, result }
 }
 
-/// Keeps what a file does not decide: the spelling of an equal filter, SQS's labels, a hidden event.
+/// Keeps what a file does not decide: the spelling of an equal filter, SQS's labels, a hidden event or path.
 fn merged(mut wanted: Definition, current: Option<&Definition>) -> Definition {
     match (&mut wanted, current) {
         (Definition::Settings(new), Some(Definition::Settings(old))) => {
             new.types = with_existing_text(new.types.clone(), old.types.filter());
+            if let Some((new, old)) = new.webhook.as_mut().zip(old.webhook.as_ref())
+                && old.url.as_ref().is_some_and(|url| new.stands_for(url))
+            {
+                new.url.clone_from(&old.url);
+            }
             for (name, value) in
                 old.labels.iter().filter(|(label, _)| label.starts_with(SQS_LABEL_PREFIX))
             {

@@ -38,10 +38,7 @@ pub fn file(definitions: &Definitions) -> String {
         }
         if let Some(webhook) = definition.webhook() {
             if webhook.whole_url().is_none() {
-                own.text(
-                    "webhook.url_file",
-                    &format!("secrets/{}/{}.url", key.channel(), key.name),
-                );
+                own.text("webhook.url_file", &url_file(key));
             }
             own.text("webhook.secret_file", &secret_file(key));
         }
@@ -71,6 +68,11 @@ pub fn secret_file(key: &Key) -> String {
         Kind::Proxy => format!("secrets/{}/{name}.secret", key.channel()),
         kind => format!("secrets/{}/{name}.token", kind.words().1),
     }
+}
+
+/// The file that an export names for the URL of a webhook.
+pub fn url_file(key: &Key) -> String {
+    format!("secrets/{}/{}.url", key.channel(), key.name)
 }
 
 /// The heading of a definition's table, without brackets.

@@ -4,21 +4,21 @@
 //! changes, so no failure leaves a secret that only the cluster knows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use super::model::{Cluster, Definition, Key, Kind};
+use super::model::{Cluster, Definition, Definitions, Key, Kind, Webhook};
 use super::parse::File;
 use super::plan::Change;
 use super::render;
 use super::source::{Fault, Source};
 use crate::args::Common;
 use crate::support::exit::Failure;
-use crate::support::{connect, output, token};
+use crate::support::{connect, output, secret_dir, token};
 use crate::types::limits::TOKEN_BYTES_MAX;
 use crate::types::{Code, Rejection, TokenDigest, WebhookSecret, WebhookUrl};
 
@@ -145,6 +145,12 @@ impl Secrets {
     /// Writes the secrets that were made, for their owner only.
     pub fn write(&self) -> anyhow::Result<()> {
         let failed = |path: &Path| format!("nothing was changed: cannot write {}", path.display());
+        let directories =
+            BTreeSet::from_iter(self.unwritten.keys().filter_map(|path| path.parent()));
+        // A directory comes before those within it, so it is still missing or empty at its turn.
+        for directory in directories.into_iter().filter(|path| secret_dir::is_for_secrets(path)) {
+            secret_dir::create(directory).with_context(|| failed(directory))?;
+        }
         for (path, text) in &self.unwritten {
             create(path, text).with_context(|| failed(path))?;
         }
@@ -155,6 +161,44 @@ impl Secrets {
         }
         Ok(())
     }
+}
+
+/// Takes the paths out of the URLs of an export. With a `directory`, each URL that the cluster shows whole goes into
+/// its `url_file`.
+pub fn export_urls(definitions: &mut Definitions, directory: Option<&Path>) -> anyhow::Result<()> {
+    for (key, definition) in definitions {
+        let Definition::Settings(settings) = definition else { continue };
+        let Some(webhook) = &mut settings.webhook else { continue };
+        let has_path = |url: &WebhookUrl| url.path_and_query().split('?').next() != Some("/");
+        if !webhook.url.as_ref().is_some_and(has_path) {
+            continue;
+        }
+        match (webhook.whole_url(), directory) {
+            (Some(url), Some(directory)) => {
+                let path = directory.join(render::url_file(key));
+                replace(&path, &url.expose())
+                    .with_context(|| format!("cannot write {}", path.display()))?;
+            }
+            (Some(_), None) => {
+                eprintln!(
+                    "note: the path of the webhook of {key} is left out; --base-dir saves it"
+                );
+            }
+            (None, _) => {}
+        }
+        webhook.url = webhook.hidden_url().parse().ok();
+    }
+    Ok(())
+}
+
+/// Writes a file in a directory that holds only secrets, in place of an earlier one.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    path.parent().map_or(Ok(()), secret_dir::create)?;
+    let new = path.with_extension("new");
+    // An interrupted run may have left it.
+    let _ = fs::remove_file(&new);
+    create(&new, text)?;
+    fs::rename(new, path)
 }
 
 /// Gives webhooks the URLs in their `url_file`. That may be missing where an export's `url` stands in.
@@ -173,7 +217,9 @@ pub fn read_urls(file: &mut File, directory: &Path) -> Result<(), Fault> {
         let hint = format!("correct {}", path.display());
         let url =
             text.parse::<WebhookUrl>().map_err(|why| file.fault(&key, &why.to_string(), &hint))?;
-        if given.is_some_and(|webhook| webhook.shown_url() != url.to_string()) {
+        let differs =
+            |webhook: &Webhook| webhook.shown_url() != url.to_string() && !webhook.stands_for(&url);
+        if given.is_some_and(differs) {
             return Err(file.fault(&key, "its url and its url_file differ", "remove one of them"));
         }
         if let Some(Definition::Settings(settings)) = file.definitions.get_mut(&key)
@@ -196,9 +242,6 @@ fn read(path: &Path) -> Result<String, Failure> {
 }
 
 fn create(path: &Path, text: &str) -> io::Result<()> {
-    if let Some(directory) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    }
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     writeln!(file, "{text}").inspect_err(|_| drop(fs::remove_file(path)))
 }
