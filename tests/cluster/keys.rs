@@ -135,6 +135,9 @@ async fn a_repeat_is_no_conflict_and_a_conflict_publishes_nothing() {
     let path = "/v1/channels/default/events?key=k&expect=0";
     assert_eq!(http.json("POST", path, json!(1)).await.json(400)["error"]["code"], "bad_request");
     run(&cluster, "qos set default index_keys=true").await;
+    let refused = http.json("POST", path, json!(1)).await.json(400);
+    assert!(refused["error"]["hint"].to_string().contains("retention=forever"), "{refused}");
+    run(&cluster, "qos set default retention=30d").await;
     let once = http.header("Idempotency-Key", "opened");
     let first = once.json("POST", path, json!(1)).await.json(200);
     assert!(first["warnings"].to_string().contains("retention=forever"), "{first}");

@@ -6,7 +6,7 @@
 use crate::core::delivery::{Cluster, Handle, SessionId};
 use crate::core::machine::{Expectation, Machine, Transact, TransactionRefused, TransactionResult};
 use crate::types::unstable::read_key;
-use crate::types::{ChannelId, Code, EventBytes, OrderKey, Rejection, Seq};
+use crate::types::{ChannelId, Code, EventBytes, OrderKey, QosKey, Rejection, Seq, advice};
 use crate::wire::EventsBlock;
 
 /// How often a transaction is proposed. Only a busy key with the same hash, or erasures, make it stale again.
@@ -128,11 +128,31 @@ async fn look_up(
         open.iter().map(|one| begin(machine, one)).collect()
     });
     for (one, Expectation { channel, since, .. }) in expected.iter().zip(&expectations) {
-        let found = cluster.key_version(*channel, &one.key, *since).await;
-        let found = found.map_err(|why| TransactionRefused::of_event(one.index, why))?;
+        let refused = |why| TransactionRefused::of_event(one.index, why);
+        let found = cluster.key_version(*channel, &one.key, *since).await.map_err(refused)?;
+        cluster.read(|machine| check_history(machine, *channel)).map_err(refused)?;
         if found != one.version {
             return Err(one.conflict(found));
         }
     }
     Ok(expectations)
+}
+
+/// A key's version falls back when its events leave the history, so somebody must have chosen when they do.
+fn check_history(machine: &Machine, id: ChannelId) -> Result<(), Rejection> {
+    let Some(channel) = machine.channel(id).filter(|channel| !channel.has_chosen_history()) else {
+        return Ok(());
+    };
+    let name = channel.name();
+    let message = format!(
+        "an expected version needs a retention, and channel '{name}' has only the default history, which forgets keys"
+    );
+    let command = match channel.qos().value(QosKey::HISTORY_EVENTS) {
+        Some(_) => {
+            advice!(qos_set, name, "retention=forever history_events=inherit history_bytes=inherit")
+        }
+        None => advice!(keep_forever, name),
+    };
+    Err(Rejection::new(Code::BadRequest, message)
+        .hint(format!("run {command}, or set a shorter retention")))
 }
