@@ -43,12 +43,14 @@ async fn dry_runs_say_what_would_be_lost_and_change_nothing() {
     for line in [
         "channel create c --qos history_events=50",
         "pub c x --count 30",
-        "proxy create c p --qos max_events_per_consumer=0",
+        "proxy create c p --from new --qos max_events_per_consumer=0",
         "pub c x --count 20 --field n=0",
         "qos set c max_events_per_consumer=5",
         "channel create fast --qos event_reliability=best_effort",
         "proxy create fast p",
         "pub fast x --count 3",
+        "pub default x --count 4",
+        "proxy create default p --from new",
     ] {
         json(&cluster, line).await;
     }
@@ -63,10 +65,8 @@ async fn dry_runs_say_what_would_be_lost_and_change_nothing() {
         ("proxy rm c p", json!([["pending", "c", 20]])),
         ("proxy rm fast p", json!([["pending", "fast", 3]])),
         ("channel rm c", json!([["pending", "c", 20], ["history", "c", 30]])),
-        (
-            "quota set q --channels c --max-bytes 1",
-            json!([["history", "c", 30], ["history", "c", 20]]),
-        ),
+        ("quota set q --channels c --max-bytes 1", json!([])),
+        ("quota set q --channels default --max-bytes 1", json!([["history", "default", 4]])),
     ] {
         assert_eq!(losses(&json(&cluster, &format!("{line} --dry-run")).await), expected, "{line}");
     }

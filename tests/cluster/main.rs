@@ -44,6 +44,7 @@ mod filter_edits;
 mod filtered_client;
 mod filters;
 mod first_day;
+mod first_proxy;
 mod following;
 mod formation;
 mod full_disk;

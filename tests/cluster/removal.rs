@@ -96,8 +96,7 @@ async fn a_terminal_is_asked_before_last_values_are_forgotten() {
     let cluster = cluster(1, &[]).await;
     must(&cluster, "channel create c --qos keep_last=true,keep_last_age=1d").await;
     for subject in ["a", "b", "a"] {
-        let text = both(&run(&cluster, &format!("pub c x --subject {subject}")).await);
-        assert!(!text.contains("no consumers"), "{text}");
+        must(&cluster, &format!("pub c x --subject {subject}")).await;
     }
     for line in ["channel rm c", "qos set c keep_last=inherit", "qos set c keep_last_age=1ms"] {
         let output = at_terminal(&cluster, line, "n").await;

@@ -155,6 +155,8 @@ async fn sealed_events_are_browsed_explained_filtered_purged_and_sought() {
 #[tokio::test]
 async fn a_quota_counts_a_sealed_backlog_and_trims_a_sealed_history_to_its_limit() {
     let mut cluster = sealing_cluster("").await;
+    // A quota trims only a default history.
+    run(&cluster, "qos unset default retention").await;
     run(&cluster, "proxy create default away").await;
     fill(&mut cluster).await;
     let shown = run(&cluster, "channel show default").await.remove(0);

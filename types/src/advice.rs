@@ -182,6 +182,16 @@ pub fn fill_advice(mut text: &str, values: &[&dyn Display]) -> String {
     filled + text
 }
 
+/// The ways out for a channel that fills up because it has no proxy.
+#[doc(hidden)]
+pub fn first_proxy_hint(channel: &dyn Display) -> String {
+    format!(
+        "create a proxy with {}; if the channel is only streamed, set its retention with {}",
+        fill_advice(advice_text!(proxy_create), &[channel]),
+        fill_advice(advice_text!(limit_age), &[channel, &"retention=1d"])
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -54,7 +54,7 @@ mod webhook;
 pub use access_key::AccessKey;
 pub use address::Recipients;
 #[doc(hidden)]
-pub use advice::fill_advice;
+pub use advice::{fill_advice, first_proxy_hint};
 pub use backoff::RedeliveryDelays;
 pub use bridge::{BridgeSpec, Direction, Leg, PinnedClusters};
 pub use bridge_update::{BridgeUpdate, LegUpdate, ProxyUpdate};

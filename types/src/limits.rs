@@ -153,6 +153,8 @@ pub const TYPES_PER_CHANNEL_MAX: usize = 10_000;
 pub const HISTORY_EVENTS: u64 = 10_000;
 /// The default history of a channel in bytes. The stricter of the two limits applies.
 pub const HISTORY_BYTES: u64 = 16 << 20;
+/// How long events wait for a channel's first proxy. After that they are only history.
+pub const FIRST_PROXY_WAIT_MS: u64 = 7 * 24 * 3_600_000;
 /// Default of the setting `event_records_max`. Beyond it, the records of the oldest events leave memory.
 #[doc(hidden)]
 pub const EVENT_RECORDS_MAX: u64 = 1_000_000;

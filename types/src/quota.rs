@@ -128,7 +128,7 @@ impl QuotaSpec {
 pub struct QuotaUsage {
     /// The bytes of pending events, last values and dead letters. At `max_bytes`, publishes are refused.
     pub bytes: u64,
-    /// The bytes that are retained only as history, which is trimmed to the rest of `max_bytes`.
+    /// The bytes that are retained only as a default history, which is trimmed to the rest of `max_bytes`.
     pub history_bytes: u64,
     /// The number of channels.
     pub channels: u64,

@@ -33,6 +33,17 @@ impl Start {
     /// reaches.
     pub const EXISTING_ONLY: Start = Start::Seq(Seq::MAX);
 
+    /// No start is named. A proxy then begins with the events that were accepted while its channel had none, as
+    /// far as they are retained and at most seven days old. So only a first proxy gets earlier events. For a plain
+    /// subscriber this means [`Start::New`]. On the wire it is a sequence that no channel reaches.
+    pub const UNSET: Start = Start::Seq(Seq::MAX - 2);
+
+    /// The same start, with [`Start::New`] for [`Start::UNSET`].
+    #[doc(hidden)]
+    pub fn or_new(self) -> Start {
+        if self == Start::UNSET { Start::New } else { self }
+    }
+
     /// The newest `count` events, as far as they are retained. On the wire this is a sequence that no
     /// channel reaches.
     pub fn last(count: u64) -> Start {

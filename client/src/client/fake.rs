@@ -232,7 +232,7 @@ impl FakeCluster {
         let next = self.log.len() as u64 + 1;
         let id = *self.proxy_names.entry(name).or_insert(ProxyId(self.proxies.len() as u64 + 1));
         let start = match start {
-            Start::New => next,
+            Start::New | Start::UNSET => next,
             Start::All => 1,
             Start::Seq(seq) => seq,
             Start::Time(_) => unreachable!("nobody asks for it here"),

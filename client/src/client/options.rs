@@ -221,7 +221,8 @@ pub struct SubscribeOptions {
     /// deleted after the client has been gone for its `inactivity_expiry`, by default
     /// [`limits::OWN_PROXY_IDLE_MS`].
     pub name: Option<Name>,
-    /// The start position. Ignored if the durable consumer already exists.
+    /// The start position. Ignored if the durable consumer already exists. Default: [`Start::UNSET`], with which
+    /// only a channel's first proxy gets earlier events.
     pub from: Start,
     /// The consumer admin that a new proxy joins, and that an existing proxy must belong to. `None`
     /// means the default admin for a new proxy, and any admin for an existing one.
@@ -251,7 +252,7 @@ impl Default for SubscribeOptions {
     fn default() -> SubscribeOptions {
         SubscribeOptions {
             name: None,
-            from: Start::New,
+            from: Start::UNSET,
             admin: None,
             qos: Qos::default(),
             types: Subscription::default(),

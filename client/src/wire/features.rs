@@ -1,8 +1,7 @@
 //! The gates: what a peer of [`PROTOCOL_VERSION_MIN`] lacks. This file is their only home.
 //!
 //! Each is a constant made by [`Feature::new`]. When the minimum rises, the build fails at every gate that all
-//! peers pass, so that it is deleted together with the branch for older peers. There is none while the
-//! minimum is the newest version.
+//! peers pass, so that it is deleted together with the branch for older peers.
 
 use super::PROTOCOL_VERSION_MIN;
 
@@ -46,6 +45,9 @@ impl Feature {
         version >= self.since
     }
 }
+
+/// A durable consumer may attach with `Start::UNSET`.
+pub const UNSET_START: Feature = Feature::new(19);
 
 #[cfg(test)]
 mod tests {

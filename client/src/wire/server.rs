@@ -54,8 +54,7 @@ pub struct LaneOpened {
     pub held_since: u32,
     /// The last accepted lane sequence, or 0 if there is none. The client resends what follows it.
     pub last_sequence: u64,
-    /// False if the channel has no durable proxy and no plain subscriber, so that events are kept
-    /// only as history.
+    /// False if the channel has no durable proxy and no plain subscriber.
     pub channel_interest: bool,
     /// Whether the channel is best-effort. Events that an earlier leader acknowledged may then be
     /// lost, and `last_sequence` does not reflect them.

@@ -282,9 +282,10 @@ pub struct ProxyCreate {
     #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<String>,
     /// Start position: new, all, a sequence, last:N (the newest N events), or a time such as -2h or
-    /// 2027-01-31T12:00:00Z; also seq:N and time:T.
-    #[arg(long, default_value = "new", value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
-    pub from: Start,
+    /// 2027-01-31T12:00:00Z; also seq:N and time:T [default: the events that wait for the channel's
+    /// first proxy, or else new].
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
+    pub from: Option<Start>,
     /// Redeliver an event that is not settled within this time, such as 90s or 5m
     /// [default: inherited, else 30s].
     #[arg(long, value_name = "DURATION", value_parser = ack_wait)]

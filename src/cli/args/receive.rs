@@ -19,7 +19,8 @@ pub struct Subscribe {
     #[arg(long, visible_alias = "proxy")]
     pub name: Option<Name>,
     /// Start position of a new consumer: new, all, a sequence, last:N (the newest N events), or a
-    /// time such as -2h or 2027-01-31T12:00:00Z; also seq:N and time:T [default: new].
+    /// time such as -2h or 2027-01-31T12:00:00Z; also seq:N and time:T [default: new; a channel's
+    /// first proxy begins with the events that wait for it].
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
     pub from: Option<Start>,
     /// Exit at this position: after a sequence, before the first event later than a time, or with

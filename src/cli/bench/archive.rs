@@ -27,7 +27,7 @@ use crate::archive::url::Url;
 use crate::args::{ArchiveRow, BenchArchive, Common};
 use crate::support::connect;
 use crate::support::exit::{Exit, Failure};
-use crate::types::{Name, QosKey, limits};
+use crate::types::{Name, limits};
 use crate::wire::admin::Target;
 
 /// Events per second until the site is lost.
@@ -176,10 +176,7 @@ impl Site {
     async fn keep_history(&self) -> Result<(), Failure> {
         let channel = Target::Channel { channel: Name::default_channel() };
         let admin = connect::admin(&self.bench.common)?;
-        admin
-            .accepting_losses()
-            .change_qos(&channel, &[(QosKey::RETENTION, Some(WEEK_MS))])
-            .await?;
+        admin.accepting_losses().change_qos(&channel, &super::harness::retention(WEEK_MS)).await?;
         Ok(())
     }
 

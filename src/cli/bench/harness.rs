@@ -13,11 +13,22 @@ use crate::client::{AdminError, Client, SubscribeOptions};
 use crate::local::LocalCluster;
 use crate::support::connect;
 use crate::support::exit::Failure;
-use crate::types::{Code, Event, EventBytes, Name, Qos, QosKey, Right};
-use crate::wire::admin::Role;
+use crate::types::{Code, Event, EventBytes, Name, Qos, QosKey, QosSetting, Right, limits};
+use crate::wire::admin::{Role, Target};
 
 /// How long all nodes may take to become healthy again.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
+
+/// The default limits of a history. A channel that sets them holds no events for a first proxy.
+pub const SHORT_HISTORY: [QosSetting; 2] = [
+    (QosKey::HISTORY_EVENTS, Some(limits::HISTORY_EVENTS as i64)),
+    (QosKey::HISTORY_BYTES, Some(limits::HISTORY_BYTES as i64)),
+];
+
+/// The settings that replace [`SHORT_HISTORY`] with a retention.
+pub fn retention(ms: i64) -> [QosSetting; 3] {
+    [(QosKey::RETENTION, Some(ms)), (QosKey::HISTORY_EVENTS, None), (QosKey::HISTORY_BYTES, None)]
+}
 
 /// The cluster under measurement.
 pub struct BenchCluster {
@@ -59,8 +70,13 @@ impl BenchCluster {
             None => (access.reach(common)?, None),
         };
         let admin = connect::admin(&common)?;
-        match admin.create_channel_with(&target.channel, &Default::default()).await {
-            Err(AdminError::Refused(rejection)) if rejection.code == Code::ChannelExists => {}
+        match admin.create_channel_with(&target.channel, &Qos::from_iter(SHORT_HISTORY)).await {
+            Err(AdminError::Refused(rejection)) if rejection.code == Code::ChannelExists => {
+                if cluster.is_some() {
+                    let channel = Target::Channel { channel: target.channel.clone() };
+                    admin.accepting_losses().change_qos(&channel, &SHORT_HISTORY).await?;
+                }
+            }
             Err(error) => return Err(error.into()),
             Ok(_) => {}
         }

@@ -20,7 +20,7 @@ use crate::client::{Client, Publisher, SubscribeOptions};
 use crate::server::storage::{EVENTS_DIR, is_snapshot};
 use crate::support::connect;
 use crate::support::exit::Failure;
-use crate::types::{Event, EventBytes, Name, QosKey, Start, limits};
+use crate::types::{Event, EventBytes, Name, Start, limits};
 use crate::wire::admin::Target;
 
 /// The `retention` of a history.
@@ -43,7 +43,7 @@ pub async fn run(common: &Common, flags: &BenchHistory) -> Result<Figures, Failu
     let mut bench = own_cluster(common, target, "history", &settings.unwrap_or_default()).await?;
     let (admin, mut others) = (connect::admin(&bench.common)?, Vec::new());
     let channel = Target::Channel { channel: target.channel.clone() };
-    admin.accepting_losses().change_qos(&channel, &[(QosKey::RETENTION, Some(WEEK_MS))]).await?;
+    admin.accepting_losses().change_qos(&channel, &super::harness::retention(WEEK_MS)).await?;
     create_channels(&admin, 1, &mut others).await?;
 
     let (meter, started, mut history) = (bench.meter(), Instant::now(), History::default());

@@ -176,7 +176,10 @@ async fn write(client: &Client, key: u64, count: u64, expects: bool) -> Result<(
 /// A new cluster that keeps every event.
 async fn start(plan: &Plan<'_>, has_index: bool) -> Result<BenchCluster, Failure> {
     let bench = BenchCluster::new(plan.common, &plan.target(BODY_BYTES)).await?;
-    set(&bench, QosKey::RETENTION, FOREVER).await?;
+    let channel = Target::Channel { channel: Name::default_channel() };
+    connect::admin(&bench.common)?
+        .change_qos(&channel, &super::harness::retention(FOREVER))
+        .await?;
     set(&bench, QosKey::INDEX_KEYS, has_index.into()).await?;
     Ok(bench)
 }

@@ -11,7 +11,7 @@ use indicatif::ProgressBar;
 
 use super::figures::{Figures, record};
 use super::goal::Goal;
-use super::harness::BenchCluster;
+use super::harness::{BenchCluster, SHORT_HISTORY};
 use super::loops::{Loop, Outcome};
 use super::publish::{open, timed};
 use crate::args::BenchSupply;
@@ -77,7 +77,7 @@ pub async fn create_channels(
     let run = fastrand::u32(..);
     let names: Result<Vec<_>, _> = (0..count).map(|n| super::channels::name(run, n)).collect();
     for some in names?.chunks(ADMIN_REQUESTS_MAX) {
-        let qos = Default::default();
+        let qos = SHORT_HISTORY.into_iter().collect();
         let answers = join_all(some.iter().map(|name| admin.create_channel_with(name, &qos))).await;
         let made = some.iter().zip(&answers).filter(|(_, answer)| answer.is_ok());
         created.extend(made.map(|(name, _)| name.clone()));

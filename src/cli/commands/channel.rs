@@ -204,6 +204,10 @@ fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String 
         brief(&channel.qos),
         output::count(channel.subscribers),
     );
+    if let Some(waiting) = channel.waiting_for_proxy.filter(|waiting| waiting.events > 0) {
+        let (events, bytes) = (output::events(waiting.events), output::bytes(waiting.bytes));
+        text.push_str(&format!("waiting      {events} for the first proxy, {bytes}\n"));
+    }
     text.push_str(&dead_letters_text(channel));
     let is_changed = channel.admins.iter().any(|a| a.suspended || !a.qos.is_empty())
         || filters.admins.iter().any(|admin| admin.filter.is_some());

@@ -18,7 +18,7 @@ use crate::server::reports::{FilterFields, start_warnings, state_text};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, expression, output, values};
-use crate::types::{Level, Name, ProxyActivity, ProxyCondition, QosKey, Side};
+use crate::types::{Level, Name, ProxyActivity, ProxyCondition, QosKey, Side, Start};
 use crate::wire::admin::{
     BacklogList, ChannelFilters, ChannelReport, LaneReport, ProxyBacklog, ProxyReport, ProxySpec,
     Target, WebhookReport,
@@ -89,7 +89,7 @@ fn changes(flags: &ProxyCreate) -> Vec<QosEntry> {
 async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
     let spec = ProxySpec {
         name: flags.of.name.clone(),
-        start: flags.from,
+        start: flags.from.unwrap_or(Start::UNSET),
         admin: flags.admin.clone(),
         qos: values::qos_spec(Level::Proxy, &changes(flags))?,
         types: expression::subscription(&flags.types, flags.filter.as_deref())?,

@@ -25,10 +25,9 @@ use self::waiting::WaitNotes;
 use super::rescue::{self, LastValues};
 use crate::args::{Common, Publish};
 use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
-use crate::server::qos_warnings;
 use crate::support::connect;
 use crate::support::exit::{Exit, Failure};
-use crate::types::{EventBytes, advice, limits};
+use crate::types::{EventBytes, limits};
 
 /// Maximum number of events passed to the lane in one call.
 const CHUNK: usize = 512;
@@ -72,14 +71,6 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     if skips_nothing {
         publisher.end_at_refusal();
     }
-    if !publisher.channel_interest() && !keeps_last(common, flags).await {
-        eprintln!(
-            "warning: channel '{}' has no consumers; events are kept only within its history limits \
-             (see {})",
-            flags.channel,
-            advice!(channel_show, flags.channel)
-        );
-    }
     note_best_effort(&publisher);
     let mut report = Report::new(common.output, flags.quiet, &publisher);
     let pumped = pump(&publisher, &mut source, &mut report, &mut waiting).await;
@@ -92,11 +83,6 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         let _ = tokio::time::timeout(CLOSE_WAIT, publisher.close()).await;
     }
     Ok(exit)
-}
-
-async fn keeps_last(common: &Common, flags: &Publish) -> bool {
-    let Ok(admin) = connect::admin(common) else { return false };
-    qos_warnings::keeps_last(&admin, &flags.channel).await
 }
 
 /// Prints a note if the channel is best effort, where an acknowledgement is not durable.

@@ -12,8 +12,8 @@ use super::proxies::state;
 use crate::args::{Common, Format, Status};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::types::advice;
 use crate::types::unstable::NodeTrouble;
+use crate::types::{advice, first_proxy_hint};
 use crate::wire::admin::{
     Answer, ArchiveReport, Audit, ClusterStatus, KeyIndexBuild, StatusReport, StretchedTiming,
     TroubledProxy,
@@ -21,6 +21,9 @@ use crate::wire::admin::{
 
 /// Refresh interval of `--watch`.
 const WATCH_EVERY: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// The share of its limit from which a channel without a proxy is named.
+const FILLING_PERCENT: u64 = 5;
 
 /// Runs `status`: shows nodes, channels and ledgers, once or repeatedly.
 pub async fn status(common: &Common, flags: &Status) -> Result<Exit, Failure> {
@@ -71,7 +74,7 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
         differences.map(|difference| warning(&difference.message, &difference.hint)).collect();
     let held = if answer.value.held { hold() } else { String::new() };
     let disks = largest_channel(status).unwrap_or_default();
-    let proxies = troubled_proxies(&answer.value);
+    let proxies = filling_channels(status) + &troubled_proxies(&answer.value);
     let schedules = stalled_schedules(&answer.value);
     let archives = archives(&answer.value.archives);
     let builds: String = answer.value.key_index_builds.iter().map(key_index_build).collect();
@@ -108,6 +111,23 @@ fn largest_channel(status: &ClusterStatus) -> Option<String> {
         advice!(limit_history_bytes, name)
     );
     Some(warning(&message, &hint))
+}
+
+/// A warning for each channel that fills up for lack of a proxy.
+fn filling_channels(status: &ClusterStatus) -> String {
+    let filling = status.channels.iter().filter_map(|channel| {
+        let waiting = channel.waiting_for_proxy?;
+        let message = format!(
+            "channel '{}' has no proxy, and holds {} for the first: {} % of what it takes before it \
+             refuses publishes",
+            channel.name,
+            output::events(waiting.events),
+            waiting.percent_of_limit
+        );
+        (waiting.percent_of_limit >= FILLING_PERCENT)
+            .then(|| warning(&message, &first_proxy_hint(&channel.name)))
+    });
+    filling.collect()
 }
 
 fn key_index_build(build: &KeyIndexBuild) -> String {

@@ -100,6 +100,15 @@ impl Machine {
         })
     }
 
+    /// How much of the nearest limit the events take that a channel holds for its first proxy.
+    pub fn unclaimed_percent(&self, channel: &Channel) -> u64 {
+        let (held, qos) = (channel.unclaimed(), channel.admission());
+        let percent = |used: u64, max: u64| used.saturating_mul(100).checked_div(max).unwrap_or(0);
+        let quotas = self.quotas_of(channel.id()).filter_map(|quota| quota.spec.max_bytes);
+        let bytes_max = quotas.fold(qos.max_queue_bytes, u64::min);
+        percent(held.bytes, bytes_max).max(percent(held.events, qos.events_max()))
+    }
+
     pub(super) fn counted_channels(&self) -> usize {
         self.channels.len() - usize::from(self.system_channel().is_some())
     }

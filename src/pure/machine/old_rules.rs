@@ -83,6 +83,12 @@ old_rules! {
     DefaultLimitsPushOutLetters until V19,
     /// A full channel refuses the replay of a dead letter.
     ReplayedLettersNeedRoom until V19,
+    /// The events of a channel without a proxy are only history, and its first proxy begins with new events.
+    EventsWaitForNoProxy until V19,
+    /// At the limit on event types, a new type trims a history that only the `history_` properties limit.
+    NewTypesTrimChosenHistory until V19,
+    /// A quota trims every history but one with `retention=forever`.
+    QuotasTrimChosenHistory until V19,
 }
 
 #[cfg(feature = "planted-bugs")]
@@ -115,8 +121,13 @@ impl Machine {
         }
         let earlier = std::mem::replace(&mut self.level, level);
         self.pass_level_to_channels();
-        let rule = OldRule::QuotasCountReplays;
-        if earlier.follows(rule) && !level.follows(rule) {
+        let ends = |rule| earlier.follows(rule) && !level.follows(rule);
+        if ends(OldRule::EventsWaitForNoProxy) {
+            for channel in self.channels.values_mut() {
+                Arc::make_mut(channel).begin_unclaimed(true);
+            }
+        }
+        if ends(OldRule::QuotasCountReplays) || ends(OldRule::QuotasTrimChosenHistory) {
             self.recount_quotas();
         }
         let rule = OldRule::DefaultLimitsPushOutLetters;

@@ -34,7 +34,7 @@ pub(super) struct QuotaAccounts {
 pub struct QuotaAccount {
     pub name: Name,
     pub spec: QuotaSpec,
-    /// The sum of its channels' `held_bytes`, without replayed history and repeated payloads.
+    /// The bytes of its channels that it may not trim, without replayed history and repeated payloads.
     pub held: u64,
     /// The history that is pending again. It refuses no publish, but displaces other history.
     replayed: u64,
@@ -127,7 +127,7 @@ impl QuotaAccounts {
             }
             Share { quotas, held: 0, replayed: 0, history: 0 }
         });
-        let (replayed, repeated) = if self.exempts && !keeps_forever(channel) {
+        let (replayed, repeated) = if self.exempts && !keeps_history(channel) {
             (channel.replayed_bytes(), channel.letters.repeated_bytes())
         } else {
             (0, 0)
@@ -312,7 +312,8 @@ impl Machine {
         for index in 0..self.quota_accounts.all.len() {
             while let Some((id, bytes)) = self.quota_accounts.all[index].excess_history()
                 && let Some(channel) = self.channels.get_mut(&id)
-                && Arc::make_mut(channel).slots.free_history(bytes)
+                && let held_from = channel.held_from()
+                && Arc::make_mut(channel).slots.free_history(bytes, held_from)
             {
                 self.count_bytes(id);
             }
@@ -333,13 +334,19 @@ impl Machine {
     }
 }
 
-fn keeps_forever(channel: &Channel) -> bool {
-    channel.qos().value(QosKey::RETENTION) == Some(FOREVER)
+/// Whether no quota trims the channel's history.
+pub(super) fn keeps_history(channel: &Channel) -> bool {
+    let keeps_chosen = !channel.slots.level.follows(OldRule::QuotasTrimChosenHistory);
+    (keeps_chosen && channel.is_ordinary() && channel.has_chosen_history())
+        || channel.qos().value(QosKey::RETENTION) == Some(FOREVER)
 }
 
 /// The bytes that a quota may not trim.
 fn kept_bytes(channel: &Channel) -> u64 {
-    if keeps_forever(channel) { channel.retained().bytes } else { channel.held_bytes() }
+    if keeps_history(channel) {
+        return channel.retained().bytes;
+    }
+    channel.held_bytes().max(channel.unclaimed().bytes)
 }
 
 /// The rejection for a name that no quota has.

@@ -1,7 +1,7 @@
 //! Rejections that several commands and queries of the machine share.
 
 use super::Channel;
-use crate::types::{Cause, Code, Name, Rejection, Side, advice};
+use crate::types::{Cause, Code, Name, Rejection, Side, advice, first_proxy_hint};
 
 pub(super) fn unknown_channel() -> Rejection {
     Rejection::new(Code::UnknownChannel, "the channel does not exist any more")
@@ -48,7 +48,12 @@ pub(super) fn channel_full(channel: &Channel) -> Rejection {
         true => format!("{events} pending events, at most {length} (max_queue_length)"),
         false => format!("{} of {} pending bytes", pending.bytes, admission.max_queue_bytes),
     };
-    Cause::QueueFull { name: name.clone() }.rejection_with(&full)
+    let cause = Cause::QueueFull { name: name.clone() };
+    if !channel.holds_unclaimed() {
+        return cause.rejection_with(&full);
+    }
+    let details = format!("it has no proxy, and its events wait for the first; {full}");
+    cause.rejection_with(&details).hint(first_proxy_hint(name))
 }
 
 /// The rejection of an attempt to supply `@system`.

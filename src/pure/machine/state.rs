@@ -75,6 +75,8 @@ pub struct Machine {
     pub(super) is_transient: bool,
     /// Not replicated: [`super::SEQUENCE_BLOCK`], except in tests.
     pub(super) sequence_block: u64,
+    /// Not replicated: whether several changes are being made as one. Their proxies are all the first.
+    pub(super) is_redefining: bool,
     /// Not replicated: no lane can be spare before this time.
     pub(super) no_spare_before: Timestamp,
     /// Not replicated: the channels that the last apply changed.
@@ -125,6 +127,7 @@ impl Machine {
             names: BTreeMap::new(),
             best_effort: BTreeSet::new(),
             is_transient: false,
+            is_redefining: false,
             sequence_block: super::SEQUENCE_BLOCK,
             no_spare_before: Timestamp(0),
             touched: BTreeSet::new(),
@@ -418,6 +421,7 @@ impl Machine {
         self.names.insert(name.clone(), id);
         let mut channel = Channel::new(id, name, qos);
         channel.enter_level(self.level);
+        channel.begin_unclaimed(false);
         self.channels.insert(id, Arc::new(channel));
         self.touched.insert(id);
         self.resolve(id);

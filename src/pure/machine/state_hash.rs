@@ -80,6 +80,7 @@ pub(super) enum HashKind {
     Archive = 106,
     RestrictedLane = 107,
     Erased = 108,
+    Unclaimed = 115,
     SpentJobs = 120,
     AckedLetters = 121,
     IdContent = 125,

@@ -40,13 +40,6 @@ pub fn of_values(spec: &QosSpec) -> Warnings {
     spec.iter().filter_map(|(name, text)| of_value(name.parse().ok()?, text)).collect()
 }
 
-/// Whether a channel is known to have `keep_last`, and so needs no consumer.
-pub async fn keeps_last(admin: &Admin, channel: &Name) -> bool {
-    let target = Target::Channel { channel: channel.clone() };
-    let found = tokio::time::timeout(LOOKUP_MAX, admin.qos_values(&target)).await;
-    matches!(found, Ok(Ok(answer)) if QosKey::KEEP_LAST.resolve(&[&answer.value.qos]) != 0)
-}
-
 /// The warning about expected versions in a channel whose history ends.
 pub async fn of_versions(admin: &Admin, channel: &Name) -> Warnings {
     let lookup = async {

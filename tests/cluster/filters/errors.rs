@@ -109,7 +109,7 @@ async fn hostile_bodies_and_patterns_do_not_hold_up_another_proxy() {
         std::fs::write(&path, body).expect("write the body");
         run(&cluster, &format!("pub default --field n=0 --file \"{}\"", path.display())).await;
     }
-    run(&cluster, r#"proxy create default other --filter "n = 1""#).await;
+    run(&cluster, r#"proxy create default other --from new --filter "n = 1""#).await;
     let term = cluster.status().await.expect("a status")["term"].take();
 
     let pattern = format!("'{}%b'", "%a".repeat(30));

@@ -370,7 +370,7 @@ async fn any_right_is_enough_to_put_what_exists_as_described() {
         PUT /channels/failed -> 201
         PUT /channels/jobs {"qos":{"ack_wait":"1m"}} -> 201
         POST /channels/jobs/events 1 -> 200
-        PUT /channels/jobs/proxies/p {"qos":{"dead_letter_channel":"failed"},"types":["a"],"filter":"n > 1"} -> 201 {"start_seq":2}
+        PUT /channels/jobs/proxies/p {"qos":{"dead_letter_channel":"failed"},"types":["a"],"filter":"n > 1","from":"new"} -> 201 {"start_seq":2}
         POST /channels/jobs/events 2 -> 200
     "#;
     run(&nobody.token(CLIENT_TOKEN), script).await;

@@ -64,6 +64,7 @@ fn the_page_of_limits_is_current() {
             PROXIES_PER_CHANNEL_MAX,
             ADMINS_PER_CHANNEL_MAX,
             TYPES_PER_CHANNEL_MAX,
+            FIRST_PROXY_WAIT_MS,
             LABELS_MAX,
             LABEL_KEY_BYTES_MAX,
             LABEL_BYTES_MAX,

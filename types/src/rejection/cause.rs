@@ -67,10 +67,20 @@ impl Cause {
                     _ => (Code::NotAllowed, "remove some that nobody uses"),
                 };
                 let list = advice_text!(quota_ls);
+                let of_history = match resource {
+                    QuotaResource::Bytes => concat!(
+                        ". It includes events that wait for a first proxy, and a history whose limits were set: \
+                         create the proxy, or keep less with ",
+                        advice_text!(limit_history_bytes)
+                    ),
+                    _ => "",
+                };
                 (
                     code,
                     format!("quota '{name}' has reached its max_{resource} of {max}"),
-                    format!("{advice}, or ask an operator for more; {list} shows the use"),
+                    format!(
+                        "{advice}, or ask an operator for more; {list} shows the use{of_history}"
+                    ),
                 )
             }
             Cause::QueueFull { name } => (

@@ -128,6 +128,9 @@ const RECEIVED_MAX: usize = 2 * limits::CREDIT_EVENTS_MAX as usize;
 impl Consumer {
     /// Creates an unattached consumer.
     pub fn new(channel: Name, mut options: SubscribeOptions, mode: Mode) -> Consumer {
+        if options.name.as_ref().is_none_or(Name::is_own) {
+            options.from = options.from.or_new();
+        }
         options.credit_events = options.credit_events.clamp(1, limits::CREDIT_EVENTS_MAX);
         options.credit_bytes = options.credit_bytes.clamp(1, limits::CREDIT_BYTES_MAX);
         Consumer {

@@ -10,10 +10,11 @@ use super::lane::{Lane, LaneOutput};
 use super::{Conversation, Key, LaneIdentity, RequestPurpose};
 use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
+use crate::wire::features::UNSET_START;
 use crate::wire::{
-    Attach, Attached, ClientMessage, CloseLane, Closed, Deliver, Detach, ExpiredOnArrival, Failed,
-    Gap, LaneOpened, OpenLane, Poll, Polled, Publish, PublishAck, PullDone, Serve, ServerMessage,
-    SettleConfirmed, Skip,
+    Attach, AttachTarget, Attached, ClientMessage, CloseLane, Closed, Deliver, Detach,
+    ExpiredOnArrival, Failed, Gap, LaneOpened, OpenLane, Poll, Polled, Publish, PublishAck,
+    PullDone, Serve, ServerMessage, SettleConfirmed, Skip,
 };
 
 /// The description of a message that violates the protocol.
@@ -88,8 +89,12 @@ impl Conversation {
         event_bytes_max: u64,
     ) -> Option<ClientMessage> {
         let request = self.last_request.wrapping_add(1);
+        let knows_unset = self.welcome().is_some_and(|welcome| UNSET_START.is_in(welcome.version));
         for (&key, consumer) in &mut self.consumers {
-            if let Some((channel, target, mode)) = consumer.attach(now) {
+            if let Some((channel, mut target, mode)) = consumer.attach(now) {
+                if !knows_unset && let AttachTarget::Durable { start, .. } = &mut target {
+                    *start = start.or_new();
+                }
                 self.request(RequestPurpose::Attach(key));
                 let (consumer, client) = (key.0, self.opener.client);
                 return Some(Attach { request, consumer, channel, target, mode, client }.into());

@@ -230,6 +230,9 @@ pub struct ChannelSummary {
     /// The part of `pending_bytes` that is replayed history, and does not count towards that limit.
     #[serde(default)]
     pub replay_allowance_bytes: u64,
+    /// The bytes that it holds for its first proxy, which count towards that limit.
+    #[serde(default)]
+    pub waiting_bytes: u64,
     /// The sequence of the newest event, or 0 if there is none.
     pub last_seq: Seq,
     /// The worst condition of its proxies. Absent without any.
@@ -252,6 +255,7 @@ impl ChannelSummary {
             full,
             max_queue_bytes: 0,
             replay_allowance_bytes: 0,
+            waiting_bytes: 0,
             last_seq: 0,
             condition: None,
             workers: None,

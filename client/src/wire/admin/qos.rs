@@ -349,12 +349,21 @@ pub struct AdminChanged {
     pub cut: Cut,
 }
 
+fn unset_start() -> Start {
+    Start::UNSET
+}
+
+fn is_unset(start: &Start) -> bool {
+    *start == Start::UNSET
+}
+
 /// The definition of a durable proxy to create.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProxySpec {
     pub name: Name,
-    /// The position at which a new proxy starts. Ignored if the proxy exists.
-    #[serde(default)]
+    /// The position at which a new proxy starts. Ignored if the proxy exists. [`Start::UNSET`] is sent as
+    /// an absent field.
+    #[serde(default = "unset_start", skip_serializing_if = "is_unset")]
     pub start: Start,
     /// The consumer admin. `None` selects the default admin for a new proxy, and matches any admin
     /// of an existing one.

@@ -198,6 +198,9 @@ pub struct ChannelReport {
     pub pending_bytes: u64,
     /// Events accepted while no durable proxy existed.
     pub no_interest: u64,
+    /// What it holds for its first proxy. Absent if it has a proxy, or if its settings say what it keeps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_for_proxy: Option<WaitingEvents>,
     /// Proxies deleted because they had no client for longer than their inactivity limit.
     pub expired_proxies: u64,
     /// The sequence of the newest event, or 0 if there is none.
@@ -237,6 +240,18 @@ impl ChannelReport {
     pub fn admin(&self, side: Side, name: &Name) -> Option<&AdminReport> {
         self.admins.iter().find(|admin| admin.side == side && admin.name == *name)
     }
+}
+
+/// The events that wait for a channel's first proxy.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct WaitingEvents {
+    /// Their number.
+    pub events: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// Their share of the nearest limit at which publishes are refused, a quota included.
+    pub percent_of_limit: u64,
 }
 
 /// Scheduler statistics of a group of consumers in the current tenure.

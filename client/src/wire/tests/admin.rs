@@ -88,6 +88,7 @@ fn channel() -> ChannelReport {
         retained_bytes: 1000,
         pending_bytes: 300,
         no_interest: 0,
+        waiting_for_proxy: None,
         expired_proxies: 1,
         last_seq: 10,
         first_retained: 1,

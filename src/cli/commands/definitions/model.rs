@@ -149,7 +149,7 @@ pub struct Settings {
     pub types: Subscription,
     /// `None` is the default admin.
     pub admin: Option<Name>,
-    pub start: Start,
+    pub start: Option<Start>,
     pub webhook: Option<Webhook>,
 }
 
@@ -177,6 +177,11 @@ impl Webhook {
     /// The URL without its path, as the cluster shows it to a caller without `manage`.
     pub fn hidden_url(&self) -> String {
         self.url.as_ref().map(|url| format!("{}/***", url.origin())).unwrap_or_default()
+    }
+
+    /// Whether it has only the origin of `url`, as an export does.
+    pub fn stands_for(&self, url: &WebhookUrl) -> bool {
+        self.shown_url() == format!("{}/***", url.origin())
     }
 
     /// The URL, unless a part of it is unknown.

@@ -7,7 +7,7 @@ use super::plan::Change;
 use super::requests;
 use super::secrets::Secrets;
 use crate::types::limits::{ATOMIC_CHANGE_BYTES_MAX, ATOMIC_CHANGES_MAX};
-use crate::types::{Name, QosKey, QuotaSpec};
+use crate::types::{Name, QosKey, QuotaSpec, Start};
 use crate::wire::admin::{AdminServiceRequest as Request, QosSpec, Target};
 
 /// Requests for the change with this index. They are made one after the other.
@@ -64,6 +64,7 @@ impl Order {
             };
             list.push(Job { change: index, requests: requests::of(change, secrets) });
         }
+        first.iter_mut().flat_map(|job| &mut job.requests).for_each(start_with_channel);
         let protections = first.iter_mut().filter_map(defer_protection).collect();
         let steps = split(changes, together);
         let mut first = by_stage(changes, first);
@@ -71,6 +72,15 @@ impl Order {
             first.insert(0, raised_quotas(changes));
         }
         Order { first, steps, last: by_stage(changes, last), protections }
+    }
+}
+
+/// The proxies of a new channel are created one by one. Each gets what is published meanwhile, as the first does.
+fn start_with_channel(request: &mut Request) {
+    if let Request::CreateProxy { wish, .. } | Request::CreateWebhook { wish, .. } = request
+        && wish.start == Start::UNSET
+    {
+        wish.start = Start::All;
     }
 }
 

@@ -136,7 +136,7 @@ impl File {
             entry.fields(["admin", "from", "types", "filter", "qos", "webhook"])?;
         Ok(Settings {
             admin: admin.read(Name::from_str)?.filter(|name| *name != Name::default_admin()),
-            start: from.read(values::start)?.unwrap_or_default(),
+            start: from.read(values::start)?,
             types: self.subscription(types, filter)?,
             qos: self.qos(Level::Proxy, qos)?,
             webhook: webhook.value.map(|_| self.webhook(key, webhook)).transpose()?,

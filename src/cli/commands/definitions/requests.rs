@@ -4,7 +4,7 @@ use super::delta;
 use super::model::{Definition, Key, Kind, Member, Settings};
 use super::plan::Change;
 use super::secrets::Secrets;
-use crate::types::{BridgeSpec, MemberCluster};
+use crate::types::{BridgeSpec, MemberCluster, Start};
 use crate::wire::admin::{
     AdminServiceRequest as Request, ClusterChange, LabelChanges, ProxySpec, WebhookChange,
     WebhookSpec,
@@ -57,7 +57,10 @@ fn creation(key: &Key, new: &Settings, secrets: &Secrets) -> Request {
     let wish = match key.kind {
         Kind::Channel => return Request::CreateChannel { name, qos },
         Kind::Admin(side) => return Request::CreateAdmin { channel, side, name, qos, types },
-        _ => ProxySpec { name, start: new.start, admin: new.admin.clone(), qos, types },
+        _ => {
+            let start = new.start.unwrap_or(Start::UNSET);
+            ProxySpec { name, start, admin: new.admin.clone(), qos, types }
+        }
     };
     if let Some(wanted) = &new.webhook
         && let Some(url) = wanted.whole_url()

@@ -154,7 +154,7 @@ impl Trial<'_> {
             None => {
                 let last =
                     self.cluster.channels.get(key.channel()).map_or(0, |channel| channel.last_seq);
-                start.check(key.channel(), last + 1, self.now)?;
+                start.unwrap_or_default().check(key.channel(), last + 1, self.now)?;
             }
         }
         let channel = self.channel(key)?;

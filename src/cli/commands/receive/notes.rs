@@ -99,6 +99,9 @@ impl NewConsumerNote {
                 ProxySpec { name: name.clone(), start, admin: group, qos: qos.to_spec(), types };
             losses::warn(&start_warnings(&admin, channel, start, Some(&spec)).await);
         }
+        let is_first = answer.value.proxies.iter().all(|proxy| proxy.name.is_own());
+        let may_get_earlier = is_first && !answer.value.best_effort && answer.value.retained > 0;
+        let start = if may_get_earlier { start } else { start.or_new() };
         if !is_new && asked.is_some() {
             say(format_args!(
                 "note: '{name}' already exists and keeps its position; --from is for new consumers"
@@ -116,6 +119,7 @@ impl NewConsumerNote {
             return;
         };
         let why = match (self.1, end) {
+            (Start::UNSET, _) => return,
             (Start::New, End::Now | End::Last(_)) => ONLY_NEW,
             (Start::New, End::Time(ms)) if ms < now_ms() => ONLY_NEW,
             (Start::Seq(first), End::Seq(last))
@@ -134,6 +138,7 @@ impl NewConsumerNote {
         if let Some(name) = self.0 {
             let begins = match self.1 {
                 Start::New => "starting with new events",
+                Start::UNSET => "starting with the events that have waited for a first proxy",
                 Start::All => "starting with the oldest retained event",
                 start if start.last_count().is_some() => "starting with the last events",
                 Start::Seq(_) | Start::Time(_) => {

@@ -38,7 +38,7 @@ const BEYOND_END_SNOOZE: Duration = Duration::from_secs(1);
 pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failure> {
     let mut options = SubscribeOptions {
         name: flags.name.clone(),
-        from: flags.from.unwrap_or(Start::New),
+        from: flags.from.unwrap_or(if flags.name.is_some() { Start::UNSET } else { Start::New }),
         admin: flags.settings.admin.clone(),
         qos: consumer_qos(&flags.settings)?,
         types: expression::subscription(&flags.types, flags.filter.as_deref())?,

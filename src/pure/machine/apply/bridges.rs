@@ -49,7 +49,7 @@ crate::machine::commands! { |machine, place|
 
 impl Machine {
     /// Defines a bridge and creates its export proxies in the same step, so that they hold every
-    /// event published from now on.
+    /// event published from now on, and those that wait for a first proxy.
     fn define_bridge(&mut self, name: &Name, spec: &BridgeSpec) -> Answer {
         if self.bridges.contains_key(name) {
             let message = format!("bridge '{name}' exists already");
@@ -88,7 +88,7 @@ impl Machine {
     ) -> Answer {
         let asked = ProxyRequest {
             name: &export_proxy(bridge),
-            start: Start::New,
+            start: Start::UNSET,
             admin: None,
             qos: &spec.proxy_qos(),
             types: &leg.types,

@@ -143,7 +143,10 @@ impl Machine {
         if let Some(target) = request.qos.dead_letter_channel() {
             self.check_dead_letter_channel(channel, target)?;
         }
-        let start_seq = found.start_seq(self.calendar().log_start(request.start));
+        let start_seq = match request.start {
+            Start::UNSET if !request.name.is_own() => found.default_start(self.stamp),
+            start => found.start_seq(self.calendar().log_start(start.or_new())),
+        };
         let place = (channel, request.admin.cloned().unwrap_or_else(Name::default_admin));
         let mut proxy = Proxy::new(ProxyId(self.next_id()), place, request.name.clone(), start_seq);
         (proxy.qos, proxy.types) = (request.qos.clone(), request.types.clone());
@@ -169,6 +172,9 @@ impl Machine {
         host.slots.wait(unsettled, !self.level.follows(OldRule::ReplaysTakeRoom));
         host.proxies.insert(proxy.name().clone(), id);
         host.redefine_proxy(id);
+        if !self.is_redefining && host.has_got_first_proxy() {
+            host.end_unclaimed(self.stamp);
+        }
         self.touched.insert(channel);
         let revision = proxy.revision();
         self.proxies.insert(id, Arc::new(proxy));
@@ -192,6 +198,7 @@ impl Machine {
         channel.redefine_proxy(id);
         let unsettled = proxy.settled.unsettled(proxy.start_seq(), channel.next_seq() - 1);
         channel.slots.release(unsettled);
+        channel.begin_unclaimed(false);
         self.touched.insert(channel.id());
         Ok(Reply::Done)
     }

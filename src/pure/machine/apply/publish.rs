@@ -16,7 +16,8 @@ use crate::machine::rejections::{channel_full, unknown_channel, unknown_lane};
 use crate::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply, TimeOffset};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    Code, EventBytes, LaneQos, PayloadKey, QosKey, Rejection, Route, Seq, Timestamp,
+    Code, EventBytes, LaneQos, PayloadKey, QosKey, Rejection, Route, Seq, Timestamp, advice,
+    first_proxy_hint,
 };
 
 crate::machine::commands! { |machine, place|
@@ -249,6 +250,10 @@ pub(super) fn limit_rejection(channel: &Channel, exceeded: ExceededLimit) -> Rej
                 .hint("the publish would not fit even if all consumers had caught up")
         }
         ExceededLimit::Room => channel_full(channel),
+        ExceededLimit::Subjects if channel.holds_unclaimed() => {
+            subjects_full(channel, QosKey::MAX_SUBJECTS, channel.subject_limit().events)
+                .hint(first_proxy_hint(channel.name()))
+        }
         ExceededLimit::Subjects => {
             subjects_full(channel, QosKey::MAX_SUBJECTS, channel.subject_limit().events)
         }
@@ -259,9 +264,10 @@ pub(super) fn limit_rejection(channel: &Channel, exceeded: ExceededLimit) -> Rej
             let (name, types) = (channel.name(), channel.offered_types().count());
             let message =
                 format!("the events of channel '{name}' have {types} types, which is the limit");
-            Rejection::new(Code::TooManyTypes, message).hint(
-                "resend when events of some types were consumed and have left the history; put values that vary per event in the name or the fields, not in domain or type",
-            )
+            Rejection::new(Code::TooManyTypes, message).hint(format!(
+                "resend when events of some types were consumed and have left the history, or keep fewer with {}; put values that vary per event in the name or the fields, not in domain or type",
+                advice!(limit_history_events, name)
+            ))
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Changes several definitions in one step.
 
+use std::sync::Arc;
+
 use super::step::{Answer, LogPosition};
-use crate::machine::{Command, Machine, ProtocolLevel, Reply};
+use crate::machine::{Channel, Command, Machine, ProtocolLevel, Reply};
 use crate::types::limits::ATOMIC_CHANGES_MAX;
 use crate::types::{Code, Rejection};
 
@@ -28,13 +30,29 @@ impl Machine {
         }
         let mut changed = self.clone();
         changed.raise_level(ProtocolLevel::V17);
+        changed.is_redefining = true;
         // A new schedule is known by its position, so each command needs one of its own.
         let first = INSIDE_LIST | place.command.wrapping_mul(ATOMIC_CHANGES_MAX as u32);
         for (offset, command) in (0..).zip(commands) {
             changed.run(LogPosition { command: first | offset, ..place }, command)?;
         }
+        if !self.is_redefining {
+            changed.end_redefining();
+        }
         *self = changed;
         Ok(Reply::Done)
+    }
+
+    /// Ends the wait of the events whose channels have got their first proxies.
+    pub(in crate::machine) fn end_redefining(&mut self) {
+        self.is_redefining = false;
+        let claimed = self.channels().filter(|channel| channel.has_got_first_proxy());
+        for id in Vec::from_iter(claimed.map(Channel::id)) {
+            if let Some(channel) = self.channels.get_mut(&id) {
+                Arc::make_mut(channel).end_unclaimed(self.stamp);
+            }
+            self.count_bytes(id);
+        }
     }
 
     /// Runs one command outside the log, on a copy of the state. History is not trimmed to the quotas.

@@ -33,7 +33,8 @@ impl Channel {
         let delay_ms = self.start_delay_ms();
         self.qos.apply(changes);
         // The events of a best-effort channel are not in this machine.
-        let may_have_events = self.pending().events > 0 || self.admission.best_effort;
+        let may_have_events =
+            self.pending().max(self.unclaimed()).events > 0 || self.admission.best_effort;
         if may_have_events && self.start_delay_ms() < delay_ms {
             let floor = &mut Arc::make_mut(&mut self.extras).start_floor;
             *floor = now.plus_millis(delay_ms).max(*floor);

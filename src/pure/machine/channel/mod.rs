@@ -6,6 +6,7 @@ mod column;
 pub mod dead_letters;
 pub mod dedup;
 pub mod extras;
+mod first_proxy;
 mod ids;
 pub mod keys;
 pub mod live;
@@ -246,12 +247,10 @@ impl Channel {
         QosKey::LOSS_PROTECTION.resolve(&[&self.qos]) != 0
     }
 
-    /// The pending events that count towards the limits at which publishes are refused.
+    /// The events that count towards the limits at which publishes are refused: pending ones, or those that wait
+    /// for the first proxy.
     pub fn queued(&self) -> Tally {
-        Tally {
-            events: self.pending().events.saturating_sub(self.allowance().events),
-            bytes: self.pending().bytes.saturating_sub(self.allowance().bytes),
-        }
+        self.pending().minus(self.allowance()).max(self.unclaimed())
     }
 
     /// Whether an event is retained.
@@ -474,15 +473,16 @@ impl Channel {
 
     /// Whether not even an empty event finds room.
     pub fn is_full(&self) -> bool {
-        !self.proxies.is_empty() && self.room(0).is_full(self.pending(), 0)
+        self.room(0).is_full(self.pending().max(self.unclaimed()), 0)
     }
 
     /// Whether no limit can refuse this many further events, whatever they are. It must know every limit
     /// of [`Channel::append`], or a transaction could take effect in part.
     pub(super) fn surely_takes(&self, added: Tally, extra_limits: usize) -> bool {
+        let backlog = self.pending().max(self.unclaimed());
         let before_last = Tally {
-            events: self.pending().events + added.events.saturating_sub(1),
-            bytes: self.pending().bytes + added.bytes,
+            events: backlog.events + added.events.saturating_sub(1),
+            bytes: backlog.bytes + added.bytes,
         };
         !self.room(extra_limits).is_full(before_last, 0)
             && self.slots.offered.has_room_for(added.events)
@@ -503,7 +503,7 @@ impl Channel {
     fn room(&self, extra_limits: usize) -> QueueLimit {
         if self.is_system() {
             // It makes room afterwards.
-            return QueueLimit { bytes: u64::MAX, events: 0, types: TypeLimit::Ignored };
+            return QueueLimit::NONE;
         }
         let times = 1 + extra_limits as u64;
         let bytes = self.admission.max_queue_bytes.saturating_mul(times);
@@ -514,8 +514,12 @@ impl Channel {
         };
         let is_protected = !self.slots.level.follows(OldRule::NewTypesTrimProtectedHistory)
             && (self.has_loss_protection() || QosKey::RETENTION.resolve(&[&self.qos]) > 0);
-        let types = if is_protected { TypeLimit::Refuses } else { TypeLimit::Trims };
-        QueueLimit { bytes: bytes.saturating_add(allowance.bytes), events, types }
+        let is_chosen = !self.slots.level.follows(OldRule::NewTypesTrimChosenHistory)
+            && self.is_ordinary()
+            && self.has_chosen_history();
+        let types = if is_protected || is_chosen { TypeLimit::Refuses } else { TypeLimit::Trims };
+        let holds_unclaimed = self.holds_unclaimed();
+        QueueLimit { bytes: bytes.saturating_add(allowance.bytes), events, types, holds_unclaimed }
     }
 
     /// Accepts a dead letter, whatever the caps; the caller trims. It keeps its priority
@@ -536,7 +540,7 @@ impl Channel {
             ..DeliveryAttributes::default()
         };
         let arrival = std::iter::once(slot.arrival(mark, kind));
-        let room = QueueLimit { bytes: u64::MAX, events: 0, types: TypeLimit::Ignored };
+        let room = QueueLimit::NONE;
         self.slots.append((slot.key(), now), waiting, room, arrival);
         self.slots.keep(seq);
         self.accepted += 1;
@@ -621,7 +625,8 @@ impl Channel {
 
     /// Forgets history beyond its limits, after something changed.
     pub(super) fn trim(&mut self, now: Timestamp) {
-        self.slots.trim(&self.admission.history, now);
+        self.expire_unclaimed(now);
+        self.slots.trim(&self.admission.history, self.held_from(), now);
     }
 
     /// Forgets old history, last events and dedup keys, which no publish has displaced.
@@ -639,6 +644,7 @@ impl Channel {
     /// Whether some of its history or a last event is too old, or dedup keys are to be forgotten.
     pub fn has_old_history(&self, now: Timestamp) -> bool {
         self.slots.has_old(&self.admission.history, now)
+            || self.has_expired_unclaimed(now)
             || self.dedup.needs_sweep(self.dedup_retention(), now)
             || self.expired_last(now).is_some()
     }

@@ -71,7 +71,9 @@ impl Channel {
 
     /// The sealed page before which the history's own limits have had to stop.
     pub(crate) fn overdue_page(&self, now: Timestamp) -> Option<&Page> {
-        self.slots.overdue_page(&self.admission.history, now).map(|sealed| &sealed.page)
+        self.slots
+            .overdue_page(&self.admission.history, self.held_from(), now)
+            .map(|sealed| &sealed.page)
     }
 
     /// Whether it can get new pages. The others need the record of each event at any moment.

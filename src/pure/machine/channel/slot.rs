@@ -80,6 +80,8 @@ pub struct QueueLimit {
     pub bytes: u64,
     pub events: u64,
     pub types: TypeLimit,
+    /// Whether the limits also apply to the events that wait for a first proxy.
+    pub holds_unclaimed: bool,
 }
 
 /// What a new type does at the limit on types.
@@ -104,6 +106,14 @@ pub enum ExceededLimit {
 }
 
 impl QueueLimit {
+    /// Refuses nothing.
+    pub const NONE: QueueLimit = QueueLimit {
+        bytes: u64::MAX,
+        events: 0,
+        types: TypeLimit::Ignored,
+        holds_unclaimed: false,
+    };
+
     pub fn is_full(self, pending: Tally, size: u32) -> bool {
         pending.bytes.saturating_add(u64::from(size)) > self.bytes
             || (self.events > 0 && pending.events >= self.events)
@@ -154,6 +164,11 @@ impl Tally {
     pub(crate) fn plus(self, other: Tally) -> Tally {
         let events = self.events.saturating_add(other.events);
         Tally { events, bytes: self.bytes.saturating_add(other.bytes) }
+    }
+
+    /// The greater of each figure.
+    pub(crate) fn max(self, other: Tally) -> Tally {
+        Tally { events: self.events.max(other.events), bytes: self.bytes.max(other.bytes) }
     }
 
     pub(crate) fn minus(self, other: Tally) -> Tally {

@@ -15,6 +15,7 @@ mod holes;
 mod keys;
 mod sealed_pages;
 mod sealing;
+mod unclaimed;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use self::unclaimed::Unclaimed;
 use super::allowance::Allowance;
 use super::chunk::{Chunk, Thin};
 use super::live::LiveRun;
@@ -73,6 +75,9 @@ pub(crate) struct Slots {
     /// The events within the history whose payloads are lost. Serialized in a separate snapshot section.
     #[serde(skip)]
     pub lost: SeqRanges,
+    /// Serialized in a separate snapshot section.
+    #[serde(skip)]
+    unclaimed: Option<Unclaimed>,
     // What follows is derived from the above, the dead letters and the proxies: see `resum` and `wait`.
     /// Dead letters, or the last events of subjects; retained until `let_go`.
     #[serde(skip)]
@@ -160,6 +165,7 @@ impl Slots {
             subjects: SubjectTable::default(),
             pages: Pages::default(),
             lost: SeqRanges::new(),
+            unclaimed: None,
             kept: SeqSet::default(),
             only_kept_bytes: 0,
             first_retained: 1,
@@ -222,7 +228,9 @@ impl Slots {
 
     /// Sum of the hash terms of all slots, pages and holes.
     pub fn hash(&self) -> u64 {
-        self.sum.value().wrapping_add(self.pages.hash()).wrapping_add(self.hash_of_lost())
+        let term = |from| state_hash::of_words(HashKind::Unclaimed, [self.channel.0, from]);
+        let sum = self.sum.value().wrapping_add(self.unclaimed_from().map_or(0, term));
+        sum.wrapping_add(self.pages.hash()).wrapping_add(self.hash_of_lost())
     }
 
     /// The slot of a retained event, if it is in memory.
@@ -353,12 +361,16 @@ impl Slots {
         let start = self.next_seq;
         let mut arrivals = arrivals.peekable();
         let mut exceeded = None;
+        let held_from = self.first_unclaimed().filter(|_| room.holds_unclaimed);
+        let mut held = held_from.map(|_| self.unclaimed());
         while exceeded.is_none() && arrivals.peek().is_some() {
             let chunk = Arc::make_mut(self.chunks.entry(place(self.next_seq).0).or_default());
             while (chunk.len() as u64) < CHUNK_SLOTS
                 && let Some(&Arrival { size, mark, kind, order_key }) = arrivals.peek()
             {
-                if waiting > 0 && room.is_full(self.pending, size) {
+                if (waiting > 0 && room.is_full(self.pending, size))
+                    || held.is_some_and(|held| room.is_full(held, size))
+                {
                     exceeded = Some(ExceededLimit::Room);
                     break;
                 }
@@ -380,12 +392,15 @@ impl Slots {
                 if waiting > 0 {
                     self.pending.add(size);
                 }
+                if let Some(held) = &mut held {
+                    held.add(size);
+                }
                 key.position = key.position.saturating_add(1);
                 arrivals.next();
             }
             if exceeded == Some(ExceededLimit::Types)
                 && room.types == TypeLimit::Trims
-                && self.free_a_type()
+                && self.free_a_type(held_from.unwrap_or(Seq::MAX))
             {
                 exceeded = None;
             }
@@ -680,6 +695,7 @@ impl Slots {
             }
         }
         self.resum_pages();
+        self.recount_unclaimed();
     }
 
     /// Finds the earliest retained event once all waits are known, as after decoding.
@@ -696,7 +712,7 @@ mod tests {
     /// Event `n` starts at time `n`.
     fn settled_history() -> Slots {
         let mut slots = Slots::new(ChannelId(1));
-        let room = QueueLimit { bytes: u64::MAX, events: 0, types: TypeLimit::Trims };
+        let room = QueueLimit { types: TypeLimit::Trims, ..QueueLimit::NONE };
         let arrivals = (1..=80).map(|start| Arrival {
             size: 1,
             mark: DeliveryAttributes { start: Timestamp(start), ..DeliveryAttributes::default() },

@@ -149,7 +149,8 @@ impl Channel {
         if self.keeps_last() {
             return self.subject_counts.kept;
         }
-        Tally { events: self.slots.subjects.len().min(self.pending().events), bytes: 0 }
+        let backlog = self.pending().max(self.unclaimed());
+        Tally { events: self.slots.subjects.len().min(backlog.events), bytes: 0 }
     }
 
     /// With `keep_first`, the pending event of which this one is a duplicate.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::causes::Subject;
 use super::protection::is_stricter_quota;
 use super::{Comparison, is_stricter};
+use crate::machine::quotas::keeps_history;
 use crate::machine::{Channel, Machine, QuotaAccount};
 use crate::types::{ChannelId, ForecastWarning, LossKind, Outcome, QosKey, advice};
 
@@ -82,20 +83,28 @@ impl Comparison<'_> {
             steps.insert(channel, self.causes.step(&[Subject::Quota]));
         }
         for (id, step) in steps {
-            let Some(channel) = after.channel(id) else { continue };
+            let Some(channel) = after.channel(id).filter(|of| !keeps_history(of)) else { continue };
             let when = "as soon as the quota needs their room";
-            self.add_later(LossKind::History, channel, history_length(channel), when, step);
+            let events = history_length(channel).saturating_sub(channel.unclaimed().events);
+            self.add_later(LossKind::History, channel, events, when, step);
         }
     }
 
     /// An event that leaves the history while it is pending counts too: it goes when it is settled.
     fn history(&mut self, old: &Channel, new: &Channel, step: usize) {
-        let trimmed = history_length(old).saturating_sub(history_length(new));
+        let mut trimmed = history_length(old).saturating_sub(history_length(new));
+        let has_stopped_holding = old.holds_unclaimed() && !new.holds_unclaimed();
+        // The events with which a first proxy begins were only kept for it.
+        let are_claimed = has_stopped_holding && new.pending().events >= old.unclaimed().events;
+        if are_claimed {
+            trimmed = trimmed.min(old.retained().events.saturating_sub(new.retained().events));
+        }
         let (was, is) = (old.admission().history, new.admission().history);
         let is_lowered =
             is.events < was.events || is.bytes < was.bytes || is_stricter(was.age_ms, is.age_ms);
         // How much of a sealed page is due is known only once it is loaded.
-        let overdue = new.overdue_page(self.after.stamp).filter(|_| is_lowered);
+        let overdue = new.overdue_page(self.after.stamp);
+        let overdue = overdue.filter(|_| is_lowered || (has_stopped_holding && !are_claimed));
         let most = trimmed + overdue.map_or(0, |page| page.events);
         self.add(LossKind::History, old, (most, history_length(old)), overdue.is_none(), step);
         if trimmed > 0 {

@@ -59,7 +59,7 @@ impl Trial {
         before.age(now);
         transient.iter_mut().for_each(|machine| machine.age(now));
         Trial {
-            after: before.clone(),
+            after: Machine { is_redefining: true, ..before.clone() },
             before,
             transient,
             causes: Causes::default(),
@@ -134,6 +134,7 @@ impl Trial {
 
     /// Compares the two states. The forecast has a refusal if `loss_protection` forbids a change.
     pub fn finish(mut self) -> Effects {
+        self.after.end_redefining();
         // Last values that expire by a change can let a quota take more of the history.
         let is_due = |channel: &&Channel| {
             self.causes.steps_in(channel.id()) > 0 && channel.has_old_history(self.after.stamp)
@@ -225,7 +226,7 @@ impl Machine {
     /// A warning if events that `start` asks for are no longer retained.
     pub fn missing_start(&self, id: ChannelId, start: Start, reader: &str) -> Option<String> {
         let channel = self.channel(id)?;
-        let start = self.calendar().log_start(start);
+        let start = self.calendar().log_start(start.or_new());
         let found = channel.start_seq(start);
         let is_gone = |seq| seq >= channel.first_seq() && !channel.retains(seq);
         match start {

@@ -113,6 +113,8 @@ impl Machine {
         machine.recount_quotas();
         machine.check_ledger().map_err(SnapshotError::Ledger)?;
         machine.pass_level_to_channels();
+        // What a quota may trim depends on the level of each channel.
+        machine.recount_quotas();
         Ok(machine)
     }
 

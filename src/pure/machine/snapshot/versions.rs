@@ -305,13 +305,22 @@ pub(super) const SECTIONS: &[Section] = &[
             Ok(())
         },
     },
-    // The level is 19. Every later version needs that level, so the section is empty.
+    // The level is 19, which every later version needs too. Where the events begin that wait for a channel's
+    // first proxy.
     Section {
         version: 40,
         is_needed: |machine| machine.has_reached(ProtocolLevel::V19),
-        write: |_, _| {},
-        read: |machine, _| {
+        write: |machine, out| {
+            let start = |channel: &Channel| Some((channel.id(), channel.slots.unclaimed_from()?));
+            put(out, &Vec::from_iter(machine.channels().filter_map(start)));
+        },
+        read: |machine, rest| {
             machine.level = ProtocolLevel::V19;
+            for (id, from) in take::<Vec<(ChannelId, u64)>>(rest)? {
+                if let Some(channel) = machine.channels.get_mut(&id) {
+                    Arc::make_mut(channel).slots.set_unclaimed_from(Some(from));
+                }
+            }
             Ok(())
         },
     },

@@ -12,6 +12,7 @@ mod early_start;
 mod event_times;
 mod facts;
 pub mod filters;
+mod first_proxy;
 mod given_values;
 mod hosts;
 mod keys;

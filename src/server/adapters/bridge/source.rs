@@ -108,11 +108,10 @@ impl<C: Cluster> SourceProxy<C> {
         self.cluster.read(|machine| {
             let into = machine.channel_by_name(&self.leg.local);
             let remembers = into.is_some_and(|channel| !channel.admission().best_effort);
-            match self
-                .binding(machine)
-                .filter(|_| remembers)
-                .map_or(Start::New, ImportBinding::start)
-            {
+            if !remembers {
+                return Start::New;
+            }
+            match self.binding(machine).map_or(Start::UNSET, ImportBinding::start) {
                 // The peer reads a position as a date.
                 Start::Time(ms) => Start::Time(machine.calendar().date_ms(ms)),
                 other => other,

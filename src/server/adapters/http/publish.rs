@@ -39,7 +39,6 @@ use super::extract::Path;
 use super::warning::Warnings;
 use super::{Api, ApiError, Caller, EventsCaller, limits};
 use crate::core::access::Need;
-use crate::support::qos_warnings;
 use crate::types::{Name, Right};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
@@ -164,11 +163,6 @@ async fn publish_as(
     let mut outcomes = publishers::publish(caller.account(), &channel, &events).await?;
     if has_foreign_id {
         outcomes.take_conflicts_as_repeats();
-    }
-    if outcomes.is_unconsumed {
-        // Boxed, so that this rare path does not add to the size of every request.
-        outcomes.is_unconsumed =
-            !Box::pin(qos_warnings::keeps_last(&caller.admin(), &channel)).await;
     }
     Ok(answer::of(&events, outcomes, warnings))
 }

@@ -139,7 +139,8 @@ impl Session {
                 resume_after.is_none().then_some(start)
             }
             AttachTarget::Durable { name, start, .. } => {
-                (view.proxy(channel.id, name).is_none() && !is_of_bridge(name)).then_some(start)
+                let is_new = view.proxy(channel.id, name).is_none();
+                (is_new && !is_of_bridge(name) && *start != Start::UNSET).then_some(start)
             }
         };
         if let Some(start) = start {

@@ -41,6 +41,7 @@ pub(super) fn metrics(
     for (limit, usage) in [
         ("max_queue_bytes", share(channel.queued().bytes, qos.max_queue_bytes)),
         ("max_queue_length", share(channel.queued().events, qos.max_queue_length)),
+        ("waiting_for_proxy", share(machine.unclaimed_percent(channel), 100)),
         ("max_events_per_consumer", backlogs.fold(0.0, f64::max)),
         ("max_consumers", share(proxies + subscribers, qos.max_consumers)),
         ("max_suppliers", share(suppliers, qos.max_suppliers)),

@@ -270,6 +270,7 @@ fn summary(machines: &MachinePair, channel: &Channel) -> ChannelSummary {
     (summary.best_effort, summary.full) = (channel.admission().best_effort, channel.is_full());
     summary.max_queue_bytes = channel.admission().max_queue_bytes;
     summary.replay_allowance_bytes = channel.allowance().bytes;
+    summary.waiting_bytes = channel.unclaimed().bytes;
     summary.last_seq = last_seq(channel);
     summary
 }
@@ -310,6 +311,7 @@ fn page(mut channels: Vec<ChannelSummary>, query: &OverviewQuery) -> Vec<Channel
 /// The used share of the queue, in billionths.
 fn fullness(channel: &ChannelSummary) -> u64 {
     let queued = channel.counts.pending_bytes.saturating_sub(channel.replay_allowance_bytes);
+    let queued = queued.max(channel.waiting_bytes);
     (queued as f64 * 1e9 / channel.max_queue_bytes.max(1) as f64) as u64
 }
 

@@ -208,7 +208,7 @@ impl AdminContext {
             let existing = found.proxy(&name).and_then(|id| machine.proxy(id));
             // A proxy that exists keeps its position.
             if existing.is_none() {
-                start.check(&channel, next_seq.unwrap_or(1), now)?;
+                start.or_new().check(&channel, next_seq.unwrap_or(1), now)?;
             }
             let stored = existing.and_then(|proxy| proxy.types().filter());
             filter::check_unless_stored(&types, stored)?;

@@ -12,7 +12,7 @@ use crate::core::session;
 use crate::types::{ChannelId, LaneId, Name, Outcome, Seq, Side};
 use crate::wire::admin::{
     AdminReport, ChannelEntry, ChannelReport, DeadLetterLedger, LaneReport, Member, MemberEntry,
-    ProxyReport, Role, SnapshotReport, Suppliers, Turns,
+    ProxyReport, Role, SnapshotReport, Suppliers, Turns, WaitingEvents,
 };
 
 /// The most proxies or lanes that are visited under a lock, or without yielding to other tasks.
@@ -33,6 +33,7 @@ pub fn channel(machines: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
         retained_bytes: channel.retained().bytes,
         pending_bytes: channel.pending().bytes,
         no_interest: channel.no_interest(),
+        waiting_for_proxy: waiting_events(machine, channel),
         expired_proxies: channel.expired_proxies(),
         last_seq: last_seq(channel),
         first_retained: channel.first_retained(),
@@ -49,6 +50,12 @@ pub fn channel(machines: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
         suppliers: Suppliers::default(),
         best_effort: channel.admission().best_effort,
     })
+}
+
+fn waiting_events(machine: &Machine, channel: &Channel) -> Option<WaitingEvents> {
+    let waiting = channel.holds_unclaimed().then(|| channel.unclaimed())?;
+    let percent_of_limit = machine.unclaimed_percent(channel);
+    Some(WaitingEvents { events: waiting.events, bytes: waiting.bytes, percent_of_limit })
 }
 
 /// The sequence of the channel's newest event, or 0 if there is none.

@@ -18,10 +18,11 @@ pub fn next_of_proxy(proxy: Name) -> EventQuery {
 /// The query for the next events of a plain subscriber. `None` if it is not known where those begin.
 pub fn next_of_subscriber(options: &SubscribeOptions, position: Option<Seq>) -> Option<EventQuery> {
     let mut query = EventQuery::default();
+    let from = options.from.or_new();
     query.from = match position {
         Some(seen) => Start::Seq(seen.saturating_add(1)),
-        None if options.from == Start::New || options.from.last_count().is_some() => return None,
-        None => options.from,
+        None if from == Start::New || from.last_count().is_some() => return None,
+        None => from,
     };
     query.types = options.types.iter().cloned().collect();
     query.filter = options.types.filter().map(String::from);

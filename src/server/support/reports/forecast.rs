@@ -35,7 +35,7 @@ pub async fn start_warnings(
 ) -> Vec<ForecastWarning> {
     let channel = channel.clone();
     let request = match (start, proxy) {
-        (Start::New, _) | (Start::All, None) => return Vec::new(),
+        (Start::New | Start::UNSET, _) | (Start::All, None) => return Vec::new(),
         (_, Some(spec)) => Request::CreateProxy { channel, wish: spec.clone() },
         (from, None) => {
             let mut query = EventQuery::default();

@@ -61,7 +61,7 @@ impl Until {
         rest.max = Some(PAGE_EVENTS);
         let mut timeout_ms = 0;
         if proxy.is_none() {
-            rest.from = options.from;
+            rest.from = options.from.or_new();
             rest.types = options.types.iter().cloned().collect();
             rest.filter = options.types.filter().map(String::from);
             // A user with only the right `read` may not see the channel's properties.

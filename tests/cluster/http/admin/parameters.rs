@@ -39,7 +39,7 @@ async fn every_changing_route_refuses_an_unknown_option_by_name() {
 async fn reading_takes_any_parameter_and_mistakes_get_warnings() {
     let cluster = cluster(1, &[]).await;
     let script = r#"
-        POST /channels/default/events x -> 200 {"warnings":[{"message":"~no consumers"}]}
+        POST /channels/default/events x -> 200
         GET /status?_=1 -> 200
         GET /overview?_=1 -> 200
         POST /filters/check?_=1 {"filter":"a"} -> 200

@@ -11,9 +11,9 @@ use crate::machine::channel::sealed::SealedPage;
 use crate::types::{History, Seq, Timestamp, TypeId};
 
 impl Slots {
-    /// Moves the start of the history forward until it is within the channel's limits.
-    pub fn trim(&mut self, history: &History, now: Timestamp) {
-        let is_beyond = self.beyond_limits(history, now);
+    /// Moves the start of the history forward until it is within the channel's limits, or reaches `held_from`.
+    pub fn trim(&mut self, history: &History, held_from: Seq, now: Timestamp) {
+        let is_beyond = self.beyond_limits(history, held_from, now);
         self.trim_while(is_beyond);
     }
 
@@ -21,18 +21,27 @@ impl Slots {
     fn beyond_limits(
         &self,
         history: &History,
+        held_from: Seq,
         now: Timestamp,
     ) -> impl Fn(Seq, u64) -> bool + use<> {
         let History { events, bytes, .. } = *history;
         let next = self.next_seq;
         let young = self.first_young(history, now);
-        move |start, size| next - start > events || size > bytes || start < young
+        move |start, size| {
+            start < held_from && (next - start > events || size > bytes || start < young)
+        }
     }
 
     /// The sealed page at which trimming to these limits has stopped, if it has.
-    pub fn overdue_page(&self, history: &History, now: Timestamp) -> Option<&SealedPage> {
+    pub fn overdue_page(
+        &self,
+        history: &History,
+        held_from: Seq,
+        now: Timestamp,
+    ) -> Option<&SealedPage> {
         let sealed = self.pages.sealed_at(self.history_start)?;
-        self.beyond_limits(history, now)(self.history_start, self.history_bytes).then_some(sealed)
+        self.beyond_limits(history, held_from, now)(self.history_start, self.history_bytes)
+            .then_some(sealed)
     }
 
     /// Whether a part of the history is too old.
@@ -45,15 +54,20 @@ impl Slots {
         self.has_old(history, now) && self.first_young(history, now) == self.next_seq
     }
 
-    /// The first event of the history that is not too old. Events are accepted in the order of time. In a
-    /// sealed page with old and young events, only the first is known to be old.
+    /// The first event of the history that is not too old.
     fn first_young(&self, history: &History, now: Timestamp) -> Seq {
         if history.age_ms == 0 {
             return self.history_start;
         }
-        let young = |accepted: Timestamp| accepted.plus_millis(history.age_ms) > now;
-        let (start, offset) = place(self.history_start);
-        let first = self.parts_from(self.history_start).find_map(|part| match part {
+        self.first_younger(self.history_start, history.age_ms, now)
+    }
+
+    /// The first event from `from` on that is younger than `age_ms`. Events are accepted in the order of time. In
+    /// a sealed page with old and young events, only the first is known to be old.
+    pub(super) fn first_younger(&self, from: Seq, age_ms: u64, now: Timestamp) -> Seq {
+        let young = |accepted: Timestamp| accepted.plus_millis(age_ms) > now;
+        let (start, offset) = place(from);
+        let first = self.parts_from(from).find_map(|part| match part {
             Part::Chunk(number, chunk) => {
                 chunk.last_accepted().filter(|last| young(*last))?;
                 let mut slots = chunk.iter(if number == start { offset } else { 0 });
@@ -67,9 +81,10 @@ impl Slots {
     }
 
     /// Trims the history until a type is no longer retained. Returns false, and trims nothing, if
-    /// that is impossible.
-    pub fn free_a_type(&mut self) -> bool {
-        let Some(last) = self.last_to_free_a_type() else { return false };
+    /// that is impossible before `held_from`.
+    pub fn free_a_type(&mut self, held_from: Seq) -> bool {
+        let last = (self.history_start < held_from).then(|| self.last_to_free_a_type()).flatten();
+        let Some(last) = last.filter(|last| *last < held_from) else { return false };
         self.begin_history_after(last);
         true
     }
@@ -102,8 +117,8 @@ impl Slots {
     }
 
     /// Trims the history until `bytes` are freed, or up to the sealed page that would free the rest. Returns
-    /// false, and trims nothing, if neither is possible.
-    pub fn free_history(&mut self, bytes: u64) -> bool {
+    /// false, and trims nothing, if neither is possible. It stops before `held_from`.
+    pub fn free_history(&mut self, bytes: u64, held_from: Seq) -> bool {
         let mut freed = 0;
         let last = self.parts_from(self.history_start).find_map(|part| match part {
             Part::Chunk(number, chunk) => chunk.iter(0).find_map(|(place, slot)| {
@@ -118,6 +133,7 @@ impl Slots {
                 (freed >= bytes).then_some(sealed.page.range.first - 1)
             }
         });
+        let last = last.map(|last| last.min(held_from.saturating_sub(1)));
         let Some(last) = last.filter(|last| *last >= self.history_start) else { return false };
         self.begin_history_after(last);
         true
@@ -130,6 +146,7 @@ impl Slots {
 
     /// Advances the start of the history while `more(start, bytes)` holds.
     fn trim_while(&mut self, more: impl Fn(Seq, u64) -> bool) {
+        let (start, bytes) = (self.history_start, self.history_bytes);
         while more(self.history_start, self.history_bytes) {
             let (number, offset) = place(self.history_start);
             let Some(chunk) = self.chunks.get(&number) else {
@@ -162,6 +179,7 @@ impl Slots {
             self.shrink(number);
             self.pass_lost();
         }
+        self.shrink_older_history(start, bytes.saturating_sub(self.history_bytes));
         self.advance_first();
     }
 

@@ -89,6 +89,7 @@ impl Slots {
             self.lost.insert_range(range);
         }
         self.pass_lost();
+        self.recount_unclaimed();
         self.advance_first();
     }
 

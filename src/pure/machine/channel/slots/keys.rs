@@ -27,6 +27,7 @@ impl Slots {
             sum.add(slot_term(self.channel, seq, &Slot { size: 0, ..old }));
         }
         self.history_bytes -= u64::from(old.size);
+        self.shrink_older_history(seq, old.size.into());
         self.retained.bytes -= u64::from(old.size);
         self.subjects.drop_event(seq);
         // Backups copy a page's files whole, so its other events must get new ones.

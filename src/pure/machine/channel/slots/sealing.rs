@@ -39,9 +39,14 @@ impl Slots {
         range.first < self.history_start && self.history_start <= range.last
     }
 
-    /// Whether a range lies on one side of the history's start, and has no lost event.
+    /// Whether the history or its unclaimed events begin within a range.
+    fn crosses_a_start(&self, range: SeqRange) -> bool {
+        self.crosses_history_start(range) || self.crosses_first_unclaimed(range)
+    }
+
+    /// Whether a range lies on one side of those starts, and has no lost event.
     fn is_unbroken(&self, range: SeqRange) -> bool {
-        !self.crosses_history_start(range) && !self.has_lost_in(range)
+        !self.crosses_a_start(range) && !self.has_lost_in(range)
     }
 
     /// The provenances that belong in the records of a new page.
@@ -167,7 +172,7 @@ impl Slots {
     /// The loaded page of exactly this range, if it can be sealed again.
     pub fn loaded_page(&self, range: SeqRange) -> Option<&Page> {
         let page = self.pages.loaded_at(range.first)?;
-        (page.range == range && !self.crosses_history_start(range)).then_some(page)
+        (page.range == range && !self.crosses_a_start(range)).then_some(page)
     }
 
     /// Drops the slots of a page from [`Slots::new_page`] or [`Slots::loaded_page`]. The events in `keep`

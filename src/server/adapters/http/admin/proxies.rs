@@ -23,7 +23,7 @@ use crate::support::reports::{
     FilterFields, other_qos, other_subscription, start_warnings, state_text,
 };
 use crate::types::{
-    Code, Level, Name, PropertyValues, ProxyActivity, Qos, Rejection, Side, Subscription,
+    Code, Level, Name, PropertyValues, ProxyActivity, Qos, Rejection, Side, Start, Subscription,
     TypePattern,
 };
 use crate::wire::admin::{
@@ -129,7 +129,8 @@ async fn get_proxy(caller: Caller, Path((channel, name)): Path<(Name, Name)>) ->
 #[schema(examples(json!({"from": "all", "qos": {"ack_wait": "1m", "max_deliveries": 5}})))]
 struct ProxyRequest {
     qos: Option<QosInput>,
-    /// Where a new proxy starts: `new` by default. One that exists keeps its position.
+    /// Where a new proxy starts. By default, a channel's first proxy begins with the events that wait for it, and
+    /// any other with new events. One that exists keeps its position.
     from: Option<Position>,
     /// The event types that it receives. By default all.
     types: Option<Vec<TypePattern>>,
@@ -172,7 +173,7 @@ async fn create_proxy(
     let qos = input.qos(Level::Proxy)?;
     let spec = ProxySpec {
         name,
-        start: body.from.unwrap_or_default().0,
+        start: body.from.map_or(Start::UNSET, |from| from.0),
         admin: body.admin,
         qos: qos.to_spec(),
         types: subscription(body.types, body.filter.as_deref()),

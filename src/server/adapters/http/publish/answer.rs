@@ -18,7 +18,7 @@ use super::publishers::Outcomes;
 use super::stored_ids::StoredId;
 use crate::adapters::http::ApiError;
 use crate::adapters::http::error::json_response;
-use crate::adapters::http::warning::{Warning, Warnings};
+use crate::adapters::http::warning::Warnings;
 use crate::client::{Ack, ExpiredOnArrival, PublishError};
 use crate::types::{Code, EventBytes, Placement, Rejection, Timestamp};
 
@@ -106,8 +106,8 @@ pub enum PublishResult {
 /// The answer for `events` with these outcomes.
 pub fn of(
     events: &[EventBytes],
-    Outcomes { each, best_effort, is_unconsumed, expired }: Outcomes,
-    mut warnings: Warnings,
+    Outcomes { each, best_effort, expired }: Outcomes,
+    warnings: Warnings,
 ) -> Response {
     let accepted = |event: &EventBytes, ack: &Ack| accepted(event, ack, expired);
     let errors: Vec<ApiError> =
@@ -115,11 +115,6 @@ pub fn of(
     let paired = events.iter().zip(&each);
     let Some(error) = summary(&errors, events.len()) else {
         let accepted = paired.filter_map(|(event, ack)| Some(accepted(event, ack.as_ref().ok()?)));
-        if is_unconsumed {
-            let message =
-                "the channel has no consumers; events are kept only within its history limits";
-            warnings.add(Warning::new(message, "create a proxy before you publish"));
-        }
         let published = Published {
             accepted: accepted.collect(),
             best_effort: best_effort.then_some(true),
@@ -237,7 +232,7 @@ mod tests {
             assert_eq!(
                 of(
                     &events,
-                    Outcomes { each, best_effort: false, is_unconsumed: false, expired: None },
+                    Outcomes { each, best_effort: false, expired: None },
                     Warnings::default()
                 )
                 .status(),

@@ -33,8 +33,6 @@ pub struct Outcomes {
     /// In the order of the events.
     pub each: Vec<Result<Ack, PublishError>>,
     pub best_effort: bool,
-    /// Whether the request has opened the lane, and the channel had no consumer then.
-    pub is_unconsumed: bool,
     /// The lane's latest report of expired events, which may be about another request.
     pub expired: Option<ExpiredOnArrival>,
 }
@@ -66,7 +64,6 @@ pub async fn publish(
     let mut may_repeat = true;
     loop {
         let cell = publishers.cell(channel);
-        let is_new = !cell.initialized();
         let lane = match cell.get() {
             Some(lane) => lane,
             // Boxed, so that this rare path does not add to the size of every request.
@@ -81,13 +78,7 @@ pub async fn publish(
         if !(has_failed && may_repeat && each.iter().all(is_refused)) {
             let stops = events.iter().any(|event| event.qos().stop_ms > 0);
             let expired = stops.then(|| lane.publisher.expired_on_arrival()).flatten();
-            let is_unconsumed = is_new && !lane.publisher.channel_interest();
-            return Ok(Outcomes {
-                each,
-                best_effort: lane.publisher.is_best_effort(),
-                is_unconsumed,
-                expired,
-            });
+            return Ok(Outcomes { each, best_effort: lane.publisher.is_best_effort(), expired });
         }
         may_repeat = false;
     }

@@ -146,7 +146,7 @@ async fn make(
         Err(error) => return Err(error.into()),
     }
     change(call, address, Changes { channel, labels, ..Changes::default() }).await?;
-    let (start, types) = (Start::New, Subscription::default());
+    let (start, types) = (Start::UNSET, Subscription::default());
     let spec = ProxySpec { name: address.proxy.clone(), start, admin: None, qos: proxy, types };
     admin.create_proxy(name, &spec).await?;
     Ok(())

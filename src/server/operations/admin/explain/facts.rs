@@ -14,6 +14,8 @@ pub(super) struct ChannelFacts {
     pub name: Name,
     pub best_effort: bool,
     pub keeps_last: bool,
+    /// The first event that it holds for its first proxy, if it holds events.
+    pub held_from: Option<Seq>,
     /// Whether events that would become dead letters are discarded instead.
     pub keeps_no_dead_letters: bool,
     /// The first sequence that the channel had; on a best-effort channel, under this leader.
@@ -52,6 +54,7 @@ impl ChannelFacts {
             first_seq: channel.first_seq(),
             next_seq: channel.next_seq(),
             proxies: channel.proxies().count(),
+            held_from: channel.holds_unclaimed().then(|| channel.held_from()),
             slot: seq.and_then(|seq| channel.slot(seq)),
             is_lost: seq.is_some_and(|seq| channel.lost().contains(seq)),
             is_cancelled: seq.is_some_and(|seq| channel.is_cancelled(seq)),

@@ -30,7 +30,9 @@ use crate::core::delivery::{Cluster, MachinePair};
 use crate::core::dispatch::{EventState as Pending, Explanation, Wait};
 use crate::core::filter::Exclusion;
 use crate::core::machine::{Channel, Machine, Proxy};
-use crate::types::{Code, EventBytes, Name, ProxyId, Rejection, Seq, Start, Timestamp, advice};
+use crate::types::{
+    Code, EventBytes, Name, ProxyId, Rejection, Seq, Start, Timestamp, advice, first_proxy_hint,
+};
 use crate::wire::admin::{EventState, ExplainReport, ProxyExplanation};
 
 /// The most events that one request reads to see whether they are damaged.
@@ -59,12 +61,14 @@ impl AdminContext {
     }
 
     fn explain_fullness(&self, name: &Name) -> String {
-        let is_full = self.read_state(|machines| {
+        let full = self.read_state(|machines| {
             let id = machines.replicated().channel_by_name(name)?.id();
-            machines.of(id).channel(id).map(Channel::is_full)
+            let channel = machines.of(id).channel(id);
+            channel.filter(|channel| channel.is_full()).map(Channel::holds_unclaimed)
         });
-        if is_full != Some(true) {
-            return String::new();
+        let Some(lacks_proxy) = full else { return String::new() };
+        if lacks_proxy {
+            return format!(" It is full, so publishes are refused: {}.", first_proxy_hint(name));
         }
         format!(
             " It is full, so publishes are refused. Start or repair its consumers, or raise its limit with {}.",

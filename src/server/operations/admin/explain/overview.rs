@@ -167,7 +167,13 @@ pub(super) fn summary(channel: &ChannelFacts, seq: Option<Seq>) -> String {
         ),
         (Some(seq), None) => format!("Channel '{name}' no longer retains event {seq}."),
     };
-    if channel.proxies == 0 && !channel.keeps_last {
+    if let Some(first) = channel.held_from {
+        text += &format!(
+            " The channel has no durable proxy, so its events from {first} on wait seven days for the \
+             first. Create one with {}.",
+            advice!(proxy_create, name)
+        );
+    } else if channel.proxies == 0 && !channel.keeps_last {
         text += &format!(
             " The channel has no durable proxy, so it keeps events only as history, and does not \
              record who received them. Create one with {}.",

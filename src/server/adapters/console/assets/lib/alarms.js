@@ -67,11 +67,16 @@ function ofMember(member) {
   return isAlarming(tone) && alarm(tone, `Cluster ${member.name}`, sentence(text), ["clusters"]);
 }
 
-export function ofChannel({ name, full, pending_bytes, max_queue_bytes, replay_allowance_bytes = 0 }) {
-  const queued = pending_bytes - replay_allowance_bytes;
+export function ofChannel({ name, full, pending_bytes, max_queue_bytes, replay_allowance_bytes = 0, waiting_bytes = 0 }) {
+  const queued = Math.max(pending_bytes - replay_allowance_bytes, waiting_bytes);
   const share = queued / max_queue_bytes;
   if (!full && !(share >= NEARLY_FULL)) return null;
   const title = `Channel ${name} is ${full ? "full" : `${percent(share)} full`}`;
+  if (waiting_bytes > 0) {
+    const text =
+      "Its events wait for a first proxy, and a publish that does not fit is refused. Create a proxy, or if it is only streamed, set retention in its tab QoS.";
+    return alarm(full ? "bad" : "warn", title, text, ["channels", name]);
+  }
   const limit = share > 1 ? "max_queue_bytes" : "max_queue_length";
   const text = full
     ? `Publishes are refused, because its backlog has reached ${limit}. Start or repair the consumers of its proxies, or raise that limit in its tab QoS.`

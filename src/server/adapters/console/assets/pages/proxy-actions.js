@@ -28,6 +28,7 @@ export function setFilter(channel, name, filter, query) {
 
 export function createProxy(channel) {
   const starts = [
+    ["", "Events that wait for a first proxy, or else new ones"],
     ["new", "New events"],
     ["all", "All retained events"],
   ];
@@ -47,7 +48,7 @@ export function createProxy(channel) {
     ],
     async run({ name, from, types, filter, webhook }) {
       const settings = {
-        from,
+        from: from || null,
         types: splitList(types),
         filter: filter || null,
         webhook: webhook || null,

@@ -1,0 +1,110 @@
+//! The events that wait for a channel's first proxy.
+//!
+//! Events that are accepted while a channel has no proxy are *unclaimed*, and the next proxy that names no start
+//! begins with them. Unless somebody has chosen what the channel keeps, it *holds* them: they are not trimmed, and
+//! count towards the queue limits. Both end after [`limits::FIRST_PROXY_WAIT_MS`].
+//!
+//! The private proxy of an unnamed consumer is no proxy in this sense: whoever only looks takes nothing away.
+
+use super::Channel;
+use super::slot::Tally;
+use crate::machine::old_rules::OldRule;
+use crate::types::{Discard, History, QosKey, Seq, Timestamp, limits};
+
+/// The history of a channel that sets no limit.
+const DEFAULT_HISTORY: History =
+    History { events: limits::HISTORY_EVENTS, bytes: limits::HISTORY_BYTES, age_ms: 0 };
+
+impl Channel {
+    fn sets_history_limit(&self) -> bool {
+        let value = |key| self.qos.value(key);
+        value(QosKey::HISTORY_EVENTS).or(value(QosKey::HISTORY_BYTES)).is_some()
+            || [QosKey::RETENTION, QosKey::HISTORY_AGE].into_iter().any(|key| value(key) > Some(0))
+    }
+
+    /// Whether somebody has chosen its history. The defaults that an upgrade has written are no such choice.
+    pub fn has_chosen_history(&self) -> bool {
+        self.sets_history_limit() && self.admission.history != DEFAULT_HISTORY
+    }
+
+    /// Whether its new events wait for a first proxy, whatever the limits of the history are.
+    pub fn holds_unclaimed(&self) -> bool {
+        self.slots.unclaimed_from().is_some()
+            && self.is_ordinary()
+            && !self.sets_history_limit()
+            && !self.keeps_last()
+    }
+
+    /// The events that it holds for its first proxy.
+    pub fn unclaimed(&self) -> Tally {
+        if self.holds_unclaimed() { self.slots.unclaimed() } else { Tally::default() }
+    }
+
+    /// The sequence from which nothing may leave the history.
+    pub fn held_from(&self) -> Seq {
+        self.slots.first_unclaimed().filter(|_| self.holds_unclaimed()).unwrap_or(Seq::MAX)
+    }
+
+    /// Where a proxy begins that names no start.
+    pub(in crate::machine) fn default_start(&self, now: Timestamp) -> Seq {
+        let from = self.slots.unclaimed_from().filter(|_| !self.admission.best_effort);
+        let oldest = Timestamp(now.0.saturating_sub(limits::FIRST_PROXY_WAIT_MS * 1000));
+        let first =
+            from.and_then(|from| self.next_retained(self.retained_since(oldest)?.max(from)));
+        first.unwrap_or(self.next_seq())
+    }
+
+    fn has_named_proxy(&self) -> bool {
+        self.proxies.keys().any(|name| !name.is_own())
+    }
+
+    /// Makes the events from now on unclaimed, if it has no proxy. With `includes_earlier`, the earlier ones are
+    /// unclaimed too, if none of them has met a proxy.
+    pub(in crate::machine) fn begin_unclaimed(&mut self, includes_earlier: bool) {
+        if self.slots.level.follows(OldRule::EventsWaitForNoProxy)
+            || self.is_system()
+            || self.slots.unclaimed_from().is_some()
+            || self.has_named_proxy()
+        {
+            return;
+        }
+        let are_all_unclaimed = includes_earlier && self.no_interest == self.accepted;
+        let from = if are_all_unclaimed { self.first_seq() } else { self.next_seq() };
+        self.slots.set_unclaimed_from(Some(from));
+    }
+
+    /// Whether [`Channel::end_unclaimed`] is due.
+    pub(in crate::machine) fn has_got_first_proxy(&self) -> bool {
+        self.slots.unclaimed_from().is_some() && self.has_named_proxy()
+    }
+
+    /// Makes the unclaimed events ordinary history. Those that a proxy has begun with stay pending.
+    pub(in crate::machine) fn end_unclaimed(&mut self, now: Timestamp) {
+        self.slots.set_unclaimed_from(None);
+        self.trim(now);
+    }
+
+    /// The first event that a limit which discards the oldest lets wait.
+    fn first_undiscarded(&self) -> Seq {
+        match self.discard_limit() {
+            limit @ 1.. if self.admission.discard == Discard::Fifo => {
+                self.next_seq().saturating_sub(limit)
+            }
+            _ => 0,
+        }
+    }
+
+    /// Stops holding the events that have waited long enough.
+    pub(super) fn expire_unclaimed(&mut self, now: Timestamp) {
+        if self.holds_unclaimed() {
+            self.slots.expire_unclaimed(self.first_undiscarded(), now);
+        }
+    }
+
+    /// Whether [`Channel::expire_unclaimed`] has anything to do.
+    pub(super) fn has_expired_unclaimed(&self, now: Timestamp) -> bool {
+        self.holds_unclaimed()
+            && self.slots.unclaimed_after_expiry(self.first_undiscarded(), now)
+                > self.slots.first_unclaimed()
+    }
+}

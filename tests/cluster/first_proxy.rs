@@ -1,0 +1,61 @@
+//! Events wait for a channel's first proxy, on every way in.
+
+use std::fs;
+
+use aqueduct::client::{Client, Options, SubscribeOptions};
+use aqueduct::types::Name;
+use serde_json::json;
+
+use crate::filters::steps::{fails, ledger, run};
+use crate::http::client::Http;
+use crate::support::{both, cluster};
+
+#[tokio::test]
+async fn the_first_proxy_gets_the_earlier_events_however_it_is_created() {
+    let cluster = cluster(1, &[]).await;
+    for channel in ["created", "attached", "library", "http", "applied", "given"] {
+        run(&cluster, &format!("channel create {channel}")).await;
+        run(&cluster, &format!("pub {channel} x --count 3 --quiet")).await;
+    }
+    run(&cluster, "proxy create created a").await;
+    assert_eq!(run(&cluster, "sub attached --name a --max 3").await.len(), 3);
+    let name = |text| Name::new(text).unwrap();
+    let client = Client::connect(Options::new(cluster.local.servers())).await.unwrap();
+    client.puller(name("library"), SubscribeOptions::durable(name("a"))).await.unwrap();
+    let http = Http::new(cluster.local.nodes[0].ready.http_addr.clone());
+    http.json("PUT", "/v1/channels/http/proxies/a", json!({})).await.json(201);
+    let file = cluster.path("proxies.toml");
+    fs::write(&file, "[channels.applied.proxies.a]\n[channels.applied.proxies.b]\n").unwrap();
+    cluster.lines(&["apply", file.to_str().unwrap()]).await;
+    run(&cluster, "proxy create given a --from new").await;
+    run(&cluster, "proxy create created b").await;
+    for (channel, proxy, pending) in [
+        ("created", "a", 3),
+        ("created", "b", 0),
+        ("library", "a", 3),
+        ("http", "a", 3),
+        ("applied", "a", 3),
+        ("applied", "b", 3),
+        ("given", "a", 0),
+    ] {
+        ledger(&cluster, channel, proxy, json!({"pending": pending})).await;
+    }
+}
+
+#[tokio::test]
+async fn status_names_a_channel_without_a_proxy_before_it_is_full_and_a_retention_ends_the_refusal()
+{
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "qos set default max_queue_length=20").await;
+    run(&cluster, "pub default x --count 2 --quiet").await;
+    let status = both(&cluster.run(&["status"]).await);
+    assert!(
+        status.contains("channel 'default' has no proxy") && status.contains("10 %"),
+        "{status}"
+    );
+    run(&cluster, "pub default x --count 18 --quiet").await;
+    fails(&cluster, "pub default x --timeout 1", 3, "retention=1d").await;
+    run(&cluster, "qos set default retention=1d --yes").await;
+    run(&cluster, "pub default x").await;
+    assert!(!both(&cluster.run(&["status"]).await).contains("has no proxy"));
+}
