@@ -25,7 +25,8 @@ RUN groupadd --gid 10001 aqueduct \
 
 # Below the volume's root, which may have another owner and a lost+found: a node makes its directory private.
 ENV AQUEDUCT_DATA_DIR=/var/lib/aqueduct/node
-# All addresses of IPv4 and IPv6. With these, a node starts only if it is given token files and AQUEDUCT_ADVERTISE_HOST.
+# All addresses of IPv4 and IPv6. With these, a node starts only if it is given token files, AQUEDUCT_ADVERTISE_HOST,
+# and a certificate or AQUEDUCT_TLS_MODE=off.
 ENV AQUEDUCT_LISTEN=[::]:7400
 ENV AQUEDUCT_PEER=[::]:7401
 ENV AQUEDUCT_ADMIN=[::]:7402

@@ -5,6 +5,9 @@ x-settings: &settings
   AQUEDUCT_INITIAL_CLUSTER: aqueduct-1,aqueduct-2,aqueduct-3
   AQUEDUCT_CLUSTER_TOKEN_FILE: /run/secrets/cluster.token
   AQUEDUCT_CLIENT_TOKEN_FILE: /run/secrets/client.token
+  # The published ports are on loopback. See 'Turn on TLS' in docs/operate/containers.md.
+  # With a certificate, .env must name the mode: the node refuses this value then, and does not fall back on clear text.
+  AQUEDUCT_TLS_MODE: ${AQUEDUCT_TLS_MODE:-off${AQUEDUCT_TLS_CERT_FILE:+ with a certificate}}
   # For commands: docker compose exec aqueduct-1 aqueduct status
   AQUEDUCT_TOKEN_FILE: /run/secrets/client.token
 
@@ -60,7 +63,8 @@ services:
     # The keys of a bucket are not in .env, which the nodes get too.
     env_file: [.env, secrets/archive.env]
     environment:
-      AQUEDUCT_SERVERS: aqueduct-1,aqueduct-2,aqueduct-3
+      # With a certificate, .env must name them too.
+      AQUEDUCT_SERVERS: ${ARCHIVE_SERVERS:-${AQUEDUCT_TLS_CERT_FILE:+set ARCHIVE_SERVERS in place of }tcp://aqueduct-1,tcp://aqueduct-2,tcp://aqueduct-3}
       AQUEDUCT_TOKEN_FILE: /run/secrets/client.token
       # For other commands in this container, such as a restore.
       ARCHIVE_URL: ${ARCHIVE_URL:-file:///var/lib/aqueduct/archive}

@@ -1,5 +1,5 @@
 # scripts/manifests generates this file from deploy/helm/aqueduct, whose values.yaml explains the choices.
-# Three nodes on three machines, in any namespace. Edit a copy; see docs/operate/kubernetes.md.
+# Three nodes on three machines, in any namespace. Edit a copy, and choose TLS or clear text; see docs/operate/kubernetes.md.
 
 # For clients: leads to the nodes that are ready.
 apiVersion: v1
@@ -154,13 +154,16 @@ spec:
             - {name: AQUEDUCT_CLUSTER_TOKEN_FILE, value: /etc/aqueduct/tokens/cluster.token}
             - {name: AQUEDUCT_CLIENT_TOKEN_FILE, value: /etc/aqueduct/tokens/client.token}
             # For commands: kubectl exec aqueduct-0 -- aqueduct status
-            - {name: AQUEDUCT_SERVERS, value: $(POD).$(DOMAIN)}
             - {name: AQUEDUCT_TOKEN_FILE, value: /etc/aqueduct/tokens/client.token}
-            # For TLS without Helm, make the secret aqueduct-tls and take the # from these four lines.
+            # A node needs one of the next two groups. The first is for TLS, with the secret aqueduct-tls.
             #- {name: AQUEDUCT_TLS_CERT_FILE, value: /etc/aqueduct/tls/tls.crt}
             #- {name: AQUEDUCT_TLS_KEY_FILE, value: /etc/aqueduct/tls/tls.key}
             #- {name: AQUEDUCT_TLS_CA_FILE, value: /etc/aqueduct/tls/ca.crt}
             #- {name: AQUEDUCT_CA_FILE, value: /etc/aqueduct/tls/ca.crt}
+            #- {name: AQUEDUCT_SERVERS, value: $(POD).$(DOMAIN)}
+            # With the second, tokens and events cross the network in clear.
+            #- {name: AQUEDUCT_TLS_MODE, value: "off"}
+            #- {name: AQUEDUCT_SERVERS, value: "tcp://$(POD).$(DOMAIN)"}
           ports:
             - {name: client, containerPort: 7400}
             - {name: peer, containerPort: 7401}

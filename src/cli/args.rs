@@ -329,7 +329,8 @@ pub struct NodeOverrides {
     /// that it listens on].
     #[arg(long, value_name = "HOST")]
     pub advertise_host: Option<String>,
-    /// File with the token that nodes authenticate each other with.
+    /// File with the token that nodes authenticate each other with. A node with a client token needs it,
+    /// or a certificate, to admit other nodes.
     #[arg(long, value_name = "FILE")]
     pub cluster_token_file: Option<PathBuf>,
     /// File with a second cluster token that is accepted, while the token is changed node by node.
@@ -351,7 +352,7 @@ pub struct NodeOverrides {
     #[arg(long, value_name = "FILE")]
     pub tls_ca_file: Option<PathBuf>,
     /// `required` refuses plain connections, `optional` takes both, `off` takes only plain ones
-    /// [default with a certificate: required].
+    /// [default with a certificate: required]. Without a certificate, tokens beyond loopback need `off`.
     #[arg(long, value_name = "MODE")]
     pub tls_mode: Option<String>,
     /// File with the certificate for connections between nodes [default: --tls-cert-file].

@@ -43,7 +43,8 @@ def run(*words: str | Path, stdin: str = "") -> str:
 
 
 def helm(*words: str, **values: object) -> str:
-    """Runs a command of Helm on the chart, with these values."""
+    """Runs a command of Helm on the chart, with these values. Unless they name `tls`, it is off."""
+    values = {"tls": {"enabled": False}} | values
     return run("helm", *words, CHART, "--values=-", stdin=json.dumps(values))
 
 

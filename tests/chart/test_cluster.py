@@ -446,7 +446,8 @@ class Cluster(unittest.TestCase):
         self.kubelet.fewest_ready = 3
         claims = identities(self.kubelet.claims())
         manifest = ROOT / "deploy/kubernetes/aqueduct.yaml"
-        self.command("kubectl apply -f -", stdin=manifest.read_text())
+        plain = re.sub(r"#(- .*(TLS_MODE|tcp://))", r"\1", manifest.read_text())
+        self.command("kubectl apply -f -", stdin=plain)
         self.settle(3)
         self.deploy("--take-ownership", "--force-conflicts")
         self.settle(3)
@@ -469,6 +470,7 @@ class Cluster(unittest.TestCase):
         self.assertEqual(list(services), ["aqueduct-nodes"])
         [endpoint] = monitor["spec"]["endpoints"]
         self.assertEqual(endpoint["scheme"], "https")
+        self.assertEqual(endpoint["authorization"]["credentials"]["name"], "aqueduct-monitor")
         self.assertEqual(endpoint["tlsConfig"]["serverName"], f"aqueduct.{self.namespace}.svc")
 
         job = endpoint["relabelings"][0]["replacement"]

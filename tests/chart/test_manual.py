@@ -12,7 +12,7 @@ class Manual(unittest.TestCase):
     def test_the_chart_takes_the_values_of_the_example(self) -> None:
         [values] = re.findall(r"```yaml\n(.*?)```", PAGE, re.DOTALL)
         (HOME / "my-values.yaml").write_text(values)
-        text = helm("template", "aqueduct", "--values=my-values.yaml")
+        text = helm("template", "aqueduct", "--values=my-values.yaml", tls={})
         self.assertIn("image: registry.example.com/aqueduct:", text)
 
     def test_a_repeated_restore_keeps_all_old_data(self) -> None:

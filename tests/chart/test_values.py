@@ -12,6 +12,7 @@ REFUSED: list[tuple[Json, str]] = [
     ({"replicas": 2}, "replicas is 2.*Set at least 3"),
     ({"replicas": 0}, "replicas is 0.*Set at least 3"),
     ({"replica": 5}, "'replica' not allowed"),
+    ({"tls": {}}, "tls.enabled is not set.*aqueduct-tls.*in clear"),
     ({"tls": {"enable": True}}, "'enable' not allowed"),
     ({"resources": {"limit": {"memory": "2Gi"}}}, "'limit' not allowed"),
     ({"persistence": {"enabled": False}}, "'persistence' not allowed"),
@@ -87,6 +88,12 @@ ACCEPTED = [
     ("podSecurityContext.runAsUser=1000680000", "runAsUser: 1000680000"),
     ("securityContext.readOnlyRootFilesystem=false", "readOnlyRootFilesystem: false"),
     ("service.ipFamilyPolicy=PreferDualStack", "ipFamilyPolicy: PreferDualStack"),
+    ("tls.enabled=false", ' - {name: AQUEDUCT_TLS_MODE, value: "off"}'),
+    ("tls.enabled=true", ' #- {name: AQUEDUCT_TLS_MODE, value: "off"}'),
+    ("monitoring.enabled=true", 'credentials: {name: "aqueduct-monitor", key: token}'),
+    ("monitoring.enabled=true,monitoring.secretName=mine", 'credentials: {name: "mine", key'),
+    ("archive.url=s3://b/p,archive.secretName=keys", "value: tcp://aqueduct-0."),
+    ("archive.url=s3://b/p,archive.secretName=keys,tls.enabled=true", "value: tls://aqueduct-0."),
     ("storage.size=1.5Ti", "{storage: 1.5Ti}"),
     ("settings.shutdown_grace_ms=10s", 'GRACE_MS, value: "10s"'),
     ("settings.sqs_account=012345670123", 'ACCOUNT, value: "012345670123"'),
@@ -118,7 +125,7 @@ class Values(unittest.TestCase):
         self.assertEqual((CHART / "alerts.yml").read_text(), source, "run scripts/manifests")
 
     def test_the_chart_passes_helms_lint(self) -> None:
-        self.assertIn("0 chart(s) failed", run("helm", "lint", "--strict", CHART))
+        self.assertIn("0 chart(s) failed", helm("lint", "--strict"))
 
     def test_dangerous_and_misspelt_values_are_refused(self) -> None:
         for values, message in REFUSED:
@@ -163,10 +170,11 @@ class Values(unittest.TestCase):
         ]
         chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": parts}
         (parent / "Chart.yaml").write_text(json.dumps(chart))
+        plain: Json = {"tls": {"enabled": False}}
         values = {
             "global": {"imageRegistry": "mirror.example.com", "other": 1},
-            "jobs": ALL_OBJECTS | {"enabled": True, "nameOverride": "jobs"},
-            "events": {"fullnameOverride": "events"},
+            "jobs": ALL_OBJECTS | plain | {"enabled": True, "nameOverride": "jobs"},
+            "events": plain | {"fullnameOverride": "events"},
             "unused": {"enabled": False},
         }
         text = run("helm", "template", "shop", parent, "--values=-", stdin=json.dumps(values))
@@ -178,7 +186,8 @@ class Values(unittest.TestCase):
         text = run("helm", "template", "shop", parent, only, "-f-", stdin=json.dumps(values))
         self.assertIn("name: jobs-shop-maintenance", text)
         with self.assertRaisesRegex(Failed, "both call their objects aqueduct-shop.*Override"):
-            run("helm", "template", "shop", parent)
+            unnamed = dict.fromkeys(("jobs", "events", "unused"), plain)
+            run("helm", "template", "shop", parent, "-f-", stdin=json.dumps(unnamed))
 
     def test_the_values_of_the_last_release_are_enough(self) -> None:
         """`helm upgrade --reuse-values` renders the chart without its newer defaults."""

@@ -13,7 +13,7 @@ use self::steps::{Archiver, Orders, eventually, restore, show, start_on, until_a
 use crate::backup::copies::back_up;
 use crate::filters::steps::{run, until, words};
 use crate::http::client::Http;
-use crate::support::{Cluster, both, cluster_beside, clusters, secured_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, both, cluster_beside, clusters, secured_cluster};
 
 #[tokio::test]
 async fn any_index_restores_across_seals_a_failover_and_a_killed_archiver() {
@@ -64,7 +64,10 @@ async fn any_index_restores_across_seals_a_failover_and_a_killed_archiver() {
 }
 
 async fn lag_metric(cluster: &Cluster) -> Option<f64> {
-    let answer = Http::new(&cluster.local.nodes[0].ready.http_addr).get("/metrics").await;
+    let answer = Http::new(&cluster.local.nodes[0].ready.http_addr)
+        .token(CLIENT_TOKEN)
+        .get("/metrics")
+        .await;
     let text = String::from_utf8_lossy(&answer.body);
     let line = text.lines().find(|line| line.starts_with("aqueduct_archive_lag_seconds{"))?;
     Some(line.rsplit_once(' ').unwrap().1.parse().unwrap())

@@ -29,7 +29,7 @@ fn sender(ip: &str, cluster: &Cluster, node: usize) -> UdpSocket {
 
 /// Waits until the node's series `aqueduct_datagrams_SERIES` has this value.
 async fn until_counted(cluster: &Cluster, node: usize, series: &str, count: usize) {
-    let http = Http::new(&cluster.local.nodes[node].ready.http_addr);
+    let http = Http::new(&cluster.local.nodes[node].ready.http_addr).token(CLIENT_TOKEN);
     let (wanted, deadline) =
         (format!("aqueduct_datagrams_{series} {count}.0"), Instant::now() + SOON);
     loop {

@@ -99,7 +99,7 @@ async fn a_stateful_set_keeps_its_events_through_updates_and_lost_volumes() {
 
     // A supplier that knows only the service publishes all along.
     let mut client = Container { name: "client".into(), ..manifest.pod(9) };
-    client.environment.insert("AQUEDUCT_SERVERS".into(), format!("{service}:{port}"));
+    client.environment.insert("AQUEDUCT_SERVERS".into(), format!("tcp://{service}:{port}"));
     let client = site.create(client).await;
     let mut supplier = aqueduct(&client, "pub default --quiet --timeout 60");
     let mut supplier = supplier.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();

@@ -104,7 +104,7 @@ async fn relayed(cluster: &Cluster) -> f64 {
     let mut sum = 0.0;
     for node in &cluster.local.nodes {
         let mut stream = TcpStream::connect(&node.ready.http_addr).await.expect("connect");
-        let request = "GET /metrics HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
+        let request = "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
         stream.write_all(request.as_bytes()).await.expect("ask");
         let mut text = String::new();
         stream.read_to_string(&mut text).await.expect("an answer");

@@ -19,6 +19,7 @@ mod browsing;
 mod by_key;
 mod client_packages;
 mod clock;
+mod closed;
 mod cluster_script;
 mod connections;
 mod console;

@@ -33,10 +33,11 @@ async fn logged(cluster: &Cluster, text: &str, times: usize) {
     until(text, async || cluster.logs().matches(text).count(), |count| *count >= times).await;
 }
 
-async fn metrics(cluster: &Cluster) -> String {
+async fn metrics(cluster: &Cluster, token: &str) -> String {
     let network = Network::with_ca_file(cluster.path("certs/ca.pem")).unwrap();
     let mut stream = network.dial(&cluster.local.nodes[0].ready.http_addr).await.unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: x\r\n\r\n").await.unwrap();
+    let request = format!("GET /metrics HTTP/1.0\r\nAuthorization: Bearer {token}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
     stream.flush().await.unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
@@ -63,12 +64,12 @@ async fn files_that_change_one_after_the_other_take_effect_together_and_the_sett
     copy("node.pem", "next", "certs");
     logged(&cluster, "is not the key of the certificate", 1).await;
     fs::write(cluster.path("client.token"), "the-second-client-token").unwrap();
-    assert!(metrics(&cluster).await.contains("\naqueduct_last_reload_successful 0"));
+    assert!(metrics(&cluster, CLIENT_TOKEN).await.contains("\naqueduct_last_reload_successful 0"));
     assert!(admits(CLIENT_TOKEN).await);
 
     copy("node.key", "next", "certs");
     logged(&cluster, RENEWED, 1).await;
-    let now = metrics(&cluster).await;
+    let now = metrics(&cluster, "the-second-client-token").await;
     assert!(now.contains("\naqueduct_last_reload_successful 1"), "{now}");
     assert!(now.contains(&format!("{{setting=\"tls_cert_file\"}} {end}")), "{now}");
     assert!(admits("the-second-client-token").await && !admits(CLIENT_TOKEN).await);

@@ -45,9 +45,11 @@ fn trusting(cluster: &Cluster) -> Network {
     Network::with_ca_file(cluster.path("certs/ca.pem")).unwrap()
 }
 
-async fn get(network: &Network, addr: &str, path: &str) -> String {
+async fn get(network: &Network, addr: &str, path: &str, token: &str) -> String {
     let mut stream = network.dial(addr).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nAuthorization: Bearer {token}\r\nConnection: close\r\n\r\n"
+    );
     stream.write_all(request.as_bytes()).await.unwrap();
     stream.flush().await.unwrap();
     let mut answer = String::new();
@@ -57,9 +59,13 @@ async fn get(network: &Network, addr: &str, path: &str) -> String {
 
 /// The value of one series at each node, read over HTTPS.
 async fn metric(cluster: &Cluster, series: &str) -> Vec<f64> {
+    metric_for(CLIENT_TOKEN, cluster, series).await
+}
+
+async fn metric_for(token: &str, cluster: &Cluster, series: &str) -> Vec<f64> {
     let mut values = Vec::new();
     for node in &cluster.local.nodes {
-        let text = get(&trusting(cluster), &node.ready.http_addr, "/metrics").await;
+        let text = get(&trusting(cluster), &node.ready.http_addr, "/metrics", token).await;
         let value = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
         values.push(value.unwrap_or_else(|| panic!("no {series} in {text}")).parse().unwrap());
     }
@@ -93,7 +99,11 @@ struct Supplier {
 
 impl Supplier {
     async fn start(cluster: &Cluster, network: Network) -> Supplier {
-        let options = Options::new(cluster.local.servers()).token(CLIENT_TOKEN);
+        Supplier::with_token(cluster, network, CLIENT_TOKEN).await
+    }
+
+    async fn with_token(cluster: &Cluster, network: Network, token: &str) -> Supplier {
+        let options = Options::new(cluster.local.servers()).token(token);
         let client = Client::connect_with(network, TokioRuntime::new(), options).await.unwrap();
         let publisher = client.publisher(Name::default_channel(), LaneChoice::Fresh).await.unwrap();
         let (acked, stop) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
@@ -143,7 +153,8 @@ async fn an_encrypted_cluster_relays_fails_over_and_reports() {
     let peers = |by: &str| format!("aqueduct_port_connections{{port=\"peer\",adapter=\"{by}\"}}");
     assert_eq!(metric(&cluster, &peers("tcp")).await, [0.0; 3]);
     assert!(metric(&cluster, &peers("tls")).await.iter().sum::<f64>() >= 2.0);
-    let plain = get(&Network::default(), &cluster.local.nodes[0].ready.http_addr, "/metrics").await;
+    let plain =
+        get(&Network::default(), &cluster.local.nodes[0].ready.http_addr, "/metrics", "").await;
     assert!(plain.starts_with("HTTP/1.1 400") && plain.contains("https://"), "{plain}");
     assert!(![CLIENT_TOKEN, CLUSTER_TOKEN].iter().any(|token| cluster.logs().contains(token)));
 }
@@ -211,7 +222,9 @@ async fn a_running_cluster_changes_from_plain_to_tls() {
 #[tokio::test]
 async fn sighup_takes_good_files_and_keeps_the_old_ones_over_bad() {
     let cluster = tls_cluster(1, "").await;
-    let supplier = Supplier::start(&cluster, trusting(&cluster)).await;
+    // A user, because root's connections end with its token.
+    let shop = cluster.add_user("shop", &["--publish", "default"]).await;
+    let supplier = Supplier::with_token(&cluster, trusting(&cluster), &shop).await;
     let (first_expiry, key) = (metric(&cluster, EXPIRY).await, cluster.path("certs/node.key"));
     let (original, new_token) = (settings(&cluster), "the-second-client-token");
     let admits = async |token| cluster.run_as(token, &["status"]).await.status.success();
@@ -229,8 +242,8 @@ async fn sighup_takes_good_files_and_keeps_the_old_ones_over_bad() {
     assert!(!cluster.logs().contains("DEBUG"));
     reload(&cluster, &format!("{original}log = \"info,aqueduct::node=debug\"\nballast = 0\n"))
         .await;
-    assert_eq!(metric(&cluster, RELOADED).await, [1.0]);
-    assert!(metric(&cluster, EXPIRY).await < first_expiry);
+    assert_eq!(metric_for(new_token, &cluster, RELOADED).await, [1.0]);
+    assert!(metric_for(new_token, &cluster, EXPIRY).await < first_expiry);
     assert!(admits(new_token).await && !admits(CLIENT_TOKEN).await);
     let logs = cluster.logs();
     assert!(

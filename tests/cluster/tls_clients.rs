@@ -69,7 +69,7 @@ async fn a_new_client_gives_up_at_once_unless_another_server_works() {
     for (servers, code, part) in [
         (&[&foreign][..], Code::Unauthorized, "--ca-file"),
         (&[&down, &foreign, &down], Code::Unauthorized, "--ca-file"),
-        (&[&plain], Code::Unauthorized, "drop tls://"),
+        (&[&plain], Code::Unauthorized, "with tcp://"),
         (&[&unknown], Code::BadRequest, "tls:// and tcp://"),
     ] {
         let options =

@@ -252,7 +252,7 @@ def tls_is_turned_on_without_loss() -> None:
     publisher.close_and_check()
     os.environ["AQUEDUCT_CA_FILE"] = str(Path("secrets/nodes/ca.pem").resolve())
     publisher = Publisher("encrypted")
-    edit(Path(".env"), r"^AQUEDUCT_TLS_MODE=.*\n", "")
+    edit(Path(".env"), r"^AQUEDUCT_TLS_MODE=.*", "AQUEDUCT_TLS_MODE=required")
     apply_the_change()
     publisher.close_and_check()
     for port in PORTS.values():
@@ -290,7 +290,8 @@ def a_removed_node_stays_up_unready_and_can_join_again() -> None:
 def the_nodes_refuse_publishes_before_their_memory_limit_kills_them() -> None:
     for port in PORTS.values():
         metrics = run(
-            f"curl -fsS --cacert secrets/nodes/ca.pem https://127.0.0.1:{port + 3}/metrics"
+            'curl -fsS --oauth2-bearer "$(cat secrets/nodes/client.token)" '
+            f"--cacert secrets/nodes/ca.pem https://127.0.0.1:{port + 3}/metrics"
         )
         assert f"\naqueduct_memory_threshold_bytes {128 << 20}.0\n" in metrics
     publish = "aqueduct pub default --count 20 --size 512KiB --timeout 3"

@@ -17,7 +17,7 @@ use thiserror::Error;
 pub use self::moment::{Moment, moment};
 #[doc(hidden)]
 pub use self::position::{End, Position, end, position};
-pub use self::server::{Scheme, scheme, server};
+pub use self::server::{Scheme, is_loopback, scheme, server};
 
 /// Unix times in seconds of the years 2001 to 2286. As milliseconds they are in early 1970.
 #[doc(hidden)]

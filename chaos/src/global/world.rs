@@ -66,7 +66,7 @@ impl World {
             let reader = ["proxy", "create", CHANNEL, READER];
             testbed.command(&reader).await.with_context(|| format!("prepare {name}"))?;
         }
-        let global = world.testbeds[0].servers().join(",");
+        let global = in_clear(&world.testbeds[0].servers());
         let add =
             ["bridge", "add", "up", "--to", &global, "--export", CHANNEL, "--import", CHANNEL];
         world.testbeds[0]
@@ -93,7 +93,7 @@ impl World {
         servers.reverse();
         for flags in [
             &["--peer-token-file", &token][..],
-            &["--to", &servers.join(",")],
+            &["--to", &in_clear(&servers)],
             &["--export", "default", "--import", "default"],
             &["--filter", "EXISTS ballast OR TRUE"],
             &["--remove-export", "default", "--remove-import", "default", "--filter", ""],
@@ -185,4 +185,9 @@ async fn reaches(from: &Testbed, to: SocketAddr) -> Result<bool> {
         tokio::net::TcpSocket::new_v4()
     })??;
     Ok(matches!(tokio::time::timeout(NEVER, socket.connect(to)).await, Ok(Ok(_))))
+}
+
+/// The value of `--to` for servers without TLS, to which a bridge may send a token.
+fn in_clear(servers: &[String]) -> String {
+    Vec::from_iter(servers.iter().map(|server| format!("tcp://{server}"))).join(",")
 }

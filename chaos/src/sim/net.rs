@@ -329,7 +329,7 @@ impl Net for SimNet {
     async fn dial(&self, addr: &str) -> io::Result<SimStream> {
         let failed =
             |kind, why: &str| Err(io::Error::new(kind, format!("cannot connect to {addr}: {why}")));
-        let addr = self.real(addr);
+        let addr = self.real(addr.strip_prefix("tcp://").unwrap_or(addr));
         let host = host_of(addr);
         executor::sleep(self.one_way(&self.host, host)).await;
         if !self.is_reachable(host) {

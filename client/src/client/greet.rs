@@ -5,7 +5,7 @@ use thiserror::Error;
 use crate::transport::resolver::cause_of_silence;
 use crate::transport::{FrameError, Net, Reader, TlsError, Writer, exchange};
 use crate::types::{Rejection, limits};
-use crate::wire::{Encoded, Greeting, Welcome, WireError};
+use crate::wire::{Greeting, Hello, Welcome, WireError};
 
 /// The error for a failed attempt to connect to one server.
 #[derive(Debug, Error)]
@@ -54,9 +54,13 @@ impl HandshakeError {
 pub async fn greet<N: Net>(
     net: &N,
     addr: &str,
-    hello: Encoded,
+    hello: &Hello,
 ) -> Result<(Welcome, Reader<N::Stream>, Writer<N::Stream>), HandshakeError> {
-    let answered = exchange(net.dial(addr).await?, hello.into(), limits::HANDSHAKE_BYTES_MAX).await;
+    let stream = match hello.token.is_empty() {
+        true => net.dial(addr).await?,
+        false => net.dial_for_token(addr).await?,
+    };
+    let answered = exchange(stream, hello.encode().into(), limits::HANDSHAKE_BYTES_MAX).await;
     let (frame, reader, writer) =
         answered.map_err(|error| HandshakeError::Frame { addr: addr.into(), error })?;
     let greeting = Greeting::decode(frame.kind, frame.body)

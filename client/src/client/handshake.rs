@@ -25,7 +25,7 @@ pub async fn dial<N: Net, E: Runtime>(
         cluster: options.cluster,
         ..Hello::new(Service::Data, options.name.as_str())
     };
-    let attempt = || greet(net, addr, hello.encode());
+    let attempt = || greet(net, addr, &hello);
     let (welcome, mut reader, mut writer) = tokio::select! { biased;
         done = dial_each(env, 0, attempt, HandshakeError::rank) => done?,
         _ = env.sleep(timeout) => {

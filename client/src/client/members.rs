@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use crate::runtime::Runtime;
 use crate::transport::{Net, STAGGER, destination, first_success};
-use crate::types::parse::{self, Scheme};
+use crate::types::parse::{self, Scheme, is_loopback};
 use crate::types::{ClusterId, limits};
 use crate::wire::Welcome;
 
@@ -246,7 +246,7 @@ impl State {
             Some(Scheme::Tls) => 5,
             Some(Scheme::Quic) => 4,
             Some(Scheme::RpcTls) => 3,
-            // These two are encrypted if the client has a CA.
+            // These two are encrypted if the client has a CA, or sends a token beyond loopback.
             None => 2,
             Some(Scheme::Rpc) => 1,
             Some(_) => 0,
@@ -291,13 +291,6 @@ fn usable(mut addresses: Vec<String>) -> Vec<String> {
 
 fn split(addr: &str) -> (&str, &str) {
     addr.rsplit_once(':').unwrap_or((addr, ""))
-}
-
-fn is_loopback(addr: &str) -> bool {
-    match addr.parse::<SocketAddr>() {
-        Ok(addr) => addr.ip().to_canonical().is_loopback(),
-        Err(_) => split(addr).0.eq_ignore_ascii_case("localhost"),
-    }
 }
 
 #[cfg(test)]

@@ -16,12 +16,17 @@ pub struct BoxedNet(Arc<dyn Dial>);
 
 trait Dial: Send + Sync {
     fn dial_boxed<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Stream>>;
+    fn dial_for_token_boxed<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Stream>>;
     fn resolve_boxed<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, Vec<SocketAddr>>;
 }
 
 impl<N: Net> Dial for N {
     fn dial_boxed<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Stream>> {
         Box::pin(async move { Ok(Box::new(self.dial(addr).await?) as Stream) })
+    }
+
+    fn dial_for_token_boxed<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Stream>> {
+        Box::pin(async move { Ok(Box::new(self.dial_for_token(addr).await?) as Stream) })
     }
 
     fn resolve_boxed<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, Vec<SocketAddr>> {
@@ -41,6 +46,10 @@ impl Net for BoxedNet {
 
     async fn dial(&self, addr: &str) -> io::Result<Stream> {
         self.0.dial_boxed(addr).await
+    }
+
+    async fn dial_for_token(&self, addr: &str) -> io::Result<Stream> {
+        self.0.dial_for_token_boxed(addr).await
     }
 
     async fn listen(&self, addr: &str) -> io::Result<NoListener> {

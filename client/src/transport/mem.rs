@@ -117,6 +117,7 @@ impl Net for MemNet {
     type Listener = MemListener;
 
     async fn dial(&self, addr: &str) -> io::Result<MemStream> {
+        let addr = addr.strip_prefix("tcp://").unwrap_or(addr);
         let refused = || named(io::ErrorKind::ConnectionRefused.into(), "connect to", addr);
         let mut fabric = self.fabric.lock();
         let to = host_of(addr);

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::tls_error::Cause;
 use super::{TlsError, destination, resolve};
 use crate::types::limits;
-use crate::types::parse::Scheme;
+use crate::types::parse::{Scheme, is_loopback};
 
 /// Idle time before the first keepalive probe, and the interval between probes. The connection
 /// fails after [`limits::SESSION_STALL_MS`] without an answer, so one lost probe is tolerated.
@@ -32,6 +32,12 @@ pub trait Net: Clone + Send + Sync + 'static {
 
     /// Connects to `addr` (`host:port`). The error message includes the address.
     fn dial(&self, addr: &str) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+
+    /// Like [`Net::dial`], for a connection that will carry a token. Beyond loopback, the networks of
+    /// this crate leave it unencrypted only if the scheme of `addr` says so.
+    fn dial_for_token(&self, addr: &str) -> impl Future<Output = io::Result<Self::Stream>> + Send {
+        self.dial(addr)
+    }
 
     /// Listens on `addr` (`host:port`); port 0 picks a free port. The error message includes the
     /// address.
@@ -58,7 +64,8 @@ pub trait Listener: Send + 'static {
 }
 
 /// The TCP [`Net`]. Its connections disable Nagle's algorithm and use keepalive probes. It
-/// refuses every scheme but `tcp://`; those need [`Network`](super::Network).
+/// refuses every scheme but `tcp://`; those need [`Network`](super::Network). So does a token for an
+/// address beyond loopback that has no scheme.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TcpNet;
 
@@ -79,6 +86,18 @@ impl Net for TcpNet {
             Ok(stream)
         };
         dialled.await.map_err(|e| named(e, "connect to", addr))
+    }
+
+    async fn dial_for_token(&self, addr: &str) -> io::Result<TcpStream> {
+        if matches!(destination(addr)?, (None, plain) if !is_loopback(&plain)) {
+            let message = format!("a token for {addr} needs TLS, and this client speaks only TCP");
+            let hint = format!(
+                "dial with transport::Network, as Client::connect and AdminClient::by_scheme do, \
+                 or write tcp://{addr} to send the token in clear"
+            );
+            return Err(TlsError::new(message, hint).caused_by(Cause::Address).into());
+        }
+        self.dial(addr).await
     }
 
     async fn listen(&self, addr: &str) -> io::Result<TcpListener> {

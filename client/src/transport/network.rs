@@ -25,13 +25,18 @@ pub type Dialing<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 
 pub trait Dialer: Debug + Send + Sync + 'static {
     /// Connects to `addr`, which may have a scheme. The error message includes the address.
     fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a>;
+
+    /// Like [`Dialer::dial`], for a connection that will carry a token.
+    fn dial_for_token<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
+        self.dial(addr)
+    }
 }
 
 /// The [`Net`] that dials `[SCHEME://]HOST[:PORT]` with the adapter of its [`Scheme`].
 ///
-/// By default `rpc://` and an address without a scheme are plain, and a server's certificate must
-/// come from one of the system's CAs. It must always name the host that was dialled. A failure of
-/// TLS is an I/O error that contains a [`TlsError`].
+/// By default `rpc://` and an address without a scheme are plain, unless a token goes beyond
+/// loopback, and a server's certificate must come from one of the system's CAs. It must always name
+/// the host that was dialled. A failure of TLS is an I/O error that contains a [`TlsError`].
 #[derive(Debug, Clone)]
 pub struct Network {
     dialer: Arc<dyn Dialer>,
@@ -91,6 +96,10 @@ impl Net for Network {
 
     async fn dial(&self, addr: &str) -> io::Result<Stream> {
         self.dialer.dial(addr).await
+    }
+
+    async fn dial_for_token(&self, addr: &str) -> io::Result<Stream> {
+        self.dialer.dial_for_token(addr).await
     }
 
     async fn listen(&self, addr: &str) -> io::Result<PlainListener> {

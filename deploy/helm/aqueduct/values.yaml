@@ -49,7 +49,8 @@ tokens:
   secretName: ""
 
 tls:
-  enabled: false
+  # There is no default. true needs the secret below. With false, tokens and events cross the network in clear.
+  enabled: null
   # Take plain connections too, while a running cluster changes to TLS or back.
   acceptPlain: false
   # Your secret with the keys tls.crt, tls.key and ca.crt. Empty: NAME-tls.
@@ -114,6 +115,8 @@ updateStrategy: RollingUpdate
 monitoring:
   # Makes a ServiceMonitor, and a PrometheusRule with the alerts. Both need the Prometheus Operator.
   enabled: false
+  # Your secret with the key token, which holds the token of a user with the role monitor. Empty: NAME-monitor.
+  secretName: ""
   # The labels by which your Prometheus selects those two, such as {release: prometheus}.
   labels: {}
   # The time between scrapes. Keep it at 1m or less, because some alerts compare the samples of two minutes.

@@ -28,7 +28,7 @@ impl Via {
         };
         match server.split_once("://") {
             None => Ok(format!("{scheme}://{server}")),
-            Some((named, _)) if named == scheme => Ok(server.into()),
+            Some((named, _)) if named.split('+').next() == Some(scheme) => Ok(server.into()),
             Some(_) => {
                 Err(Failure::usage(format!("{server} has another scheme than --via {scheme}"))
                     .hint("remove the scheme from --servers, or leave out --via"))
@@ -81,6 +81,8 @@ impl BenchAccess {
         if self.as_user {
             let file = cluster.write_private("root.token", &random_token()?)?;
             settings += &setting("client_token_file", root.token_file.insert(file));
+            let file = cluster.write_private("cluster.token", &random_token()?)?;
+            settings += &setting("cluster_token_file", &file);
         }
         if !settings.is_empty() {
             cluster.configure(&settings)?;

@@ -84,11 +84,6 @@ fn settings(
     if flags.pool.is_none() && flags.service.is_some() {
         eprintln!("note: without --pool, no load balancer gets a weight for this host's service");
     }
-    if common.token_file.is_none()
-        && let Some(server) = connect::first_exposed(&common.servers, common.ca_file.is_some())
-    {
-        eprintln!("note: clients' tokens go to {server} unencrypted; use tls:// or --ca-file");
-    }
     Ok(Settings {
         servers: common.servers.clone(),
         network: connect::network(common)?,

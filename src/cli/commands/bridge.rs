@@ -86,7 +86,7 @@ async fn add(admin: &Admin, common: &Common, flags: &BridgeAdd) -> Result<(), Fa
         return existing.accept(common.output);
     }
     let answer = outcome?;
-    warn(admin, name, &spec.servers, !spec.token.is_empty()).await;
+    warn(admin, name).await;
     let mut filters = BridgeFilters::default();
     filters.legs.extend(spec.legs.iter().map(|leg| LegFilter::new(name, leg)));
     let mut document = json!(answer);
@@ -107,8 +107,7 @@ async fn set(admin: &Admin, common: &Common, flags: &BridgeSet) -> Result<(), Fa
     else {
         return Ok(());
     };
-    warn(admin, name, update.servers.as_ref().unwrap_or(&before.servers), update.token.is_some())
-        .await;
+    warn(admin, name).await;
     let mut document = json!(answer);
     document["name"] = json!(name);
     document["dropped"] = json!(dropped);
@@ -143,10 +142,7 @@ async fn find(admin: &Admin, name: &Name) -> Result<Answer<BridgeReport>, Failur
 }
 
 /// Says what keeps a bridge that was just defined or changed from working as meant.
-pub(super) async fn warn(admin: &Admin, name: &Name, servers: &[String], has_token: bool) {
-    if let Some(server) = connect::first_exposed(servers, false).filter(|_| has_token) {
-        eprintln!("note: the bridge sends its token to {server} unencrypted; use tls://");
-    }
+pub(super) async fn warn(admin: &Admin, name: &Name) {
     for (message, hint) in bridge_warnings(admin, name).await {
         output::warn(&message, &hint);
     }

@@ -1,7 +1,6 @@
 //! Creates clients from the global options, and reports connection trouble on stderr.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 use std::time::Duration;
@@ -62,14 +61,7 @@ fn read_once<T: Clone>(
 pub fn token(common: &Common) -> Result<String, Failure> {
     static TOKENS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
     let Some(path) = &common.token_file else { return Ok(String::new()) };
-    let token = read_once(&TOKENS, path, token::read)?;
-    static NOTED: Once = Once::new();
-    if let Some(server) = first_exposed(&servers(common), common.ca_file.is_some()) {
-        NOTED.call_once(|| {
-            eprintln!("note: the token goes to {server} unencrypted; use tls:// or --ca-file");
-        });
-    }
-    Ok(token)
+    read_once(&TOKENS, path, token::read)
 }
 
 /// The network that dials `--servers`, and trusts the certificates of `--ca-file`.
@@ -84,22 +76,6 @@ pub fn network(common: &Common) -> Result<Network, Failure> {
 /// Splits a valid address into its scheme, if it has one, and `HOST:PORT`.
 fn split_scheme(server: &str) -> (Option<Scheme>, &str) {
     parse::scheme(server).unwrap_or((None, server))
-}
-
-/// The first of these addresses that is dialled without TLS and is not on loopback.
-pub fn first_exposed(servers: &[String], is_tls_default: bool) -> Option<&String> {
-    servers.iter().find(|server| {
-        let (scheme, address) = split_scheme(server);
-        let is_loopback = match address.parse::<SocketAddr>() {
-            Ok(address) => address.ip().to_canonical().is_loopback(),
-            Err(_) => address.to_ascii_lowercase().starts_with("localhost:"),
-        };
-        let is_plain = match scheme {
-            None | Some(Scheme::Rpc) => !is_tls_default,
-            Some(scheme) => scheme == Scheme::Tcp,
-        };
-        is_plain && !is_loopback
-    })
 }
 
 /// How long an outage lasts before the user is told about it.
@@ -281,30 +257,4 @@ pub async fn lacks_right(common: &Common, right: Right, channel: &Name) -> bool 
     let is_user = token(common).is_ok_and(|token| TokenDigest::of_user(&token).is_some());
     let (true, Ok(admin)) = (is_user, admin(common)) else { return false };
     admin.whoami().await.is_ok_and(|caller| !caller.rights.allow(right, channel))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_token_is_exposed_on_plain_connections_to_other_machines() {
-        for (server, is_tls_default, is_exposed) in [
-            ("n1.example.com:7400", false, true),
-            ("n1.example.com:7400", true, false),
-            ("tcp://192.0.2.1:7400", true, true),
-            ("tls://192.0.2.1:7400", false, false),
-            ("quic://192.0.2.1:7404", false, false),
-            ("rpc://192.0.2.1:7405", false, true),
-            ("rpc://192.0.2.1:7405", true, false),
-            ("rpc+tls://192.0.2.1:7405", false, false),
-            ("localhost.example.com:7400", false, true),
-            ("tcp://LocalHost:7400", false, false),
-            ("127.0.0.2:7400", false, false),
-            ("[::1]:7400", false, false),
-        ] {
-            let found = first_exposed(&[server.into()], is_tls_default).is_some();
-            assert_eq!(found, is_exposed, "{server} {is_tls_default}");
-        }
-    }
 }

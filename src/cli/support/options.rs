@@ -15,7 +15,8 @@ const GLOBAL: &str = "Global options";
 #[derive(Debug, Clone, Args)]
 pub struct Common {
     /// Client addresses of nodes, separated by commas. One is enough; more help if it is down at
-    /// the start. Without a scheme or with rpc://: TLS if --ca-file is given, else plain. quic:// and
+    /// the start. Without a scheme or with rpc://: TLS if --ca-file is given or a token goes beyond
+    /// loopback, else plain. quic:// and
     /// rpc:// take the address of the node's setting of that name [default: 127.0.0.1:7400].
     #[arg(
         long,

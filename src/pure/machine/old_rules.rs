@@ -89,6 +89,8 @@ old_rules! {
     NewTypesTrimChosenHistory until V19,
     /// A quota trims every history but one with `retention=forever`.
     QuotasTrimChosenHistory until V19,
+    /// A bridge sends its token in clear to an address without a scheme.
+    BareBridgeAddressesArePlain until V19,
 }
 
 #[cfg(feature = "planted-bugs")]
@@ -126,6 +128,9 @@ impl Machine {
             for channel in self.channels.values_mut() {
                 Arc::make_mut(channel).begin_unclaimed(true);
             }
+        }
+        if ends(OldRule::BareBridgeAddressesArePlain) {
+            self.write_bridge_schemes();
         }
         if ends(OldRule::QuotasCountReplays) || ends(OldRule::QuotasTrimChosenHistory) {
             self.recount_quotas();

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A connection that fails a check or is over the limit gets a refusal with the reason and is closed;
-//! none is queued.
+//! none is queued. An open one is closed when the node's token that it has presented is replaced.
 
 mod admit;
 #[cfg(any(feature = "quic", feature = "rpc"))]
@@ -30,7 +30,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 pub use self::admit::Requires;
-use self::admit::admit;
+use self::admit::{admit, check_peer, token_replaced};
 use super::handshakes::{HANDSHAKE_TIME_MAX, Place};
 use super::listeners::Serves;
 use super::ports::Ports;
@@ -181,7 +181,16 @@ impl Acceptor {
     pub async fn serve_stream(&self, stream: Stream, from: String) {
         let deadline = Instant::now() + HANDSHAKE_TIME_MAX;
         if let Some((connection, _slot)) = self.greet(stream, from, deadline, None).await {
-            self.hand_over(connection).await;
+            self.serve_while_admitted(connection).await;
+        }
+    }
+
+    /// Serves a client until it leaves, or its token is replaced.
+    async fn serve_while_admitted(&self, connection: Connection<Stream>) {
+        let replaced = token_replaced(&connection.hello, &self.config);
+        tokio::select! { biased;
+            () = self.hand_over(connection) => {}
+            () = replaced => {}
         }
     }
 
@@ -193,17 +202,15 @@ impl Acceptor {
         };
         let Some((connection, _slot)) = greeted else { return };
         let (is_plain, service) = (connection.adapter == "tcp", connection.hello.service);
-        let duplicate =
-            duplicate.and_then(Result::ok).filter(|_| is_plain && service == Service::Peer);
+        let duplicate = duplicate.and_then(Result::ok).filter(|_| service == Service::Peer);
+        let replaced = token_replaced(&connection.hello, &self.config);
         let mut served = std::pin::pin!(self.hand_over(connection));
-        tokio::select! { biased;
+        let why = tokio::select! { biased;
             () = &mut served => return,
-            () = self.config.ports.credentials.plain_refused(), if is_plain => {}
-        }
-        debug!(
-            listener = self.config.name,
-            from, "closing a plain connection: TLS is required now"
-        );
+            () = self.config.ports.credentials.plain_refused(), if is_plain => "TLS is required now",
+            () = replaced => "its token was replaced",
+        };
+        debug!(listener = self.config.name, from, "closing a connection: {why}");
         // Consensus must see the connection end, to finish its request and keep a partial snapshot.
         if duplicate
             .is_some_and(|fd| std::net::TcpStream::from(fd).shutdown(Shutdown::Both).is_ok())
@@ -267,6 +274,7 @@ impl Acceptor {
         let admitted = refusal.map_or(decoded, Err).and_then(|mut hello| {
             // Only a node may say where a client is.
             hello.origin.take_if(|_| config.name != PEER);
+            check_peer(config, adapter)?;
             let hello = admit(hello, config, self.handler.cluster())?;
             if config.name != PEER && config.ports.is_out_of_descriptors() {
                 return Err(Rejection::new(Code::Overloaded, OUT_OF_DESCRIPTORS));

@@ -4,21 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::request::Parts;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::accept::{self, ListenerConfig, Requires};
 use super::config::{Settings, is_loopback};
 use super::context::NodeContext;
-use super::credentials::Current;
-use super::local;
+use super::credentials::Credentials;
+use super::ports::Ports;
 use super::router::{Router, Services};
+use super::{known_monitors, local};
 use crate::adapters::http::{
     self as api, AllowedOrigins, Api, Authenticator, Routes, WithoutToken,
 };
 use crate::core::access::{Principal, unknown_user};
 use crate::core::machine::KeyRecord;
-use crate::support::env::Watch;
 use crate::support::metrics::Sample;
 use crate::types::{Rejection, TokenDigest};
 use crate::wire::{Hello, Service};
@@ -104,7 +105,10 @@ pub fn run(context: &NodeContext, services: Arc<Services>) -> impl Future<Output
         event_bytes_max: services.node.sessions.event_bytes_max,
         connections_max: context.http_connections_max(),
         without_token: without_token(config),
-        authenticator: Box::new(Tokens { services, current: context.ports.credentials.current() }),
+        authenticator: Box::new(Tokens {
+            services: Some(services),
+            credentials: context.ports.credentials.clone(),
+        }),
     });
     let installed = Installed(context.ports.api.clone());
     *installed.0.0.routes.lock() = Some(api.routes());
@@ -123,44 +127,66 @@ fn without_token(config: &Settings) -> WithoutToken {
     }
 }
 
+/// Refuses a request for `/metrics` unless it is a monitor's, also while the node is out of service.
+pub async fn admit_monitor(ports: &Ports, request: &Parts) -> Result<(), Rejection> {
+    if let Some(routes) = ports.api.routes() {
+        let options = routes.api().options();
+        return api::admit_monitor(&*options.authenticator, options.without_token, request).await;
+    }
+    let settings = ports.credentials.settings();
+    // It may resolve a name.
+    let rule = tokio::task::spawn_blocking(move || without_token(&settings)).await;
+    let tokens = Tokens { services: None, credentials: ports.credentials.clone() };
+    api::admit_monitor(&tokens, rule.unwrap_or(WithoutToken::Nobody), request).await
+}
+
 struct Tokens {
-    services: Arc<Services>,
-    current: Watch<Current>,
+    /// `None` while the node is out of service. It then knows only root and the monitors.
+    services: Option<Arc<Services>>,
+    credentials: Credentials,
 }
 
 impl Authenticator for Tokens {
     fn requires_token(&self) -> bool {
-        !self.current.peek().client_token.text().is_empty()
+        self.credentials.current().peek().client_token.is_required()
     }
 
     fn is_root(&self, token: &str) -> bool {
-        self.current.peek().client_token.matches(token)
+        self.credentials.current().peek().client_token.matches(token)
+    }
+
+    fn root_refused(&self, token: &str) -> BoxFuture<'static, ()> {
+        Box::pin(self.credentials.token_refused(|current| &current.client_token, token))
     }
 
     fn principal(&self, token: &TokenDigest) -> Option<Principal> {
-        self.services.admin_context.principal(token)
+        self.services.as_ref()?.admin_context.principal(token)
     }
 
     fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Principal, Rejection>> {
         Box::pin(async move {
             let digest = TokenDigest::of_user(token).ok_or_else(unknown_user)?;
+            let Some(services) = &self.services else {
+                return known_monitors::find(self.credentials.settings().data_dir, digest).await;
+            };
             let hello = Hello::new(Service::Data, "http");
             let hello = Hello { token: token.into(), member: Some(digest), ..hello };
-            self.services.verify(&hello, &digest).await
+            services.verify(&hello, &digest).await
         })
     }
 
     fn access_key(&self, id: &str) -> Option<Arc<KeyRecord>> {
-        self.services.node.replica.read(|machine| machine.access_key(id).cloned())
+        self.services.as_ref()?.node.replica.read(|machine| machine.access_key(id).cloned())
     }
 
     fn origins(&self) -> AllowedOrigins {
-        self.current.peek().origins.clone()
+        self.credentials.current().peek().origins.clone()
     }
 
     fn catch_up(&self) -> BoxFuture<'_, ()> {
-        let replica = &self.services.node.replica;
         let applied = async move {
+            let Some(services) = &self.services else { return };
+            let replica = &services.node.replica;
             let last = replica.status().last_log;
             while replica.status().applied < last {
                 tokio::time::sleep(CATCH_UP_PAUSE).await;

@@ -137,6 +137,18 @@ impl Credentials {
         self.current().wait_for(|current| current.refuses_plain).await;
     }
 
+    /// Completes when `token` is not, or no longer, admitted by the one of the two secrets that `of` picks.
+    pub fn token_refused(
+        &self,
+        of: fn(&Current) -> &Secret,
+        token: &str,
+    ) -> impl Future<Output = ()> + use<> {
+        let (credentials, token) = (self.clone(), token.to_string());
+        async move {
+            credentials.current().wait_for(|current| !of(current).admits(&token)).await;
+        }
+    }
+
     /// Whether the latest reload has failed.
     pub fn reload_failed(&self) -> bool {
         self.0.settings_failed.load(Ordering::Relaxed)
@@ -368,6 +380,7 @@ mod tests {
             listen: "0.0.0.0:0".into(),
             advertise_listen: Some("localhost:0".into()),
             client_token_file: file("token", "old"),
+            tls_mode: Some(TlsMode::Off),
             ..Settings::default()
         };
         let credentials = Credentials::new(running.clone()).unwrap();
@@ -388,7 +401,7 @@ mod tests {
             ("is empty", &|s| s.cluster_token_file = file("empty", "")),
             ("needs a first", &|s| s.cluster_token_also_file = file("also", "x")),
             ("not a log filter", &|s| s.log = "=,=".into()),
-            ("tls_", &|s| s.tls_cert_file = file("node.pem", "nonsense")),
+            ("tls_", &|s| (s.tls_cert_file, s.tls_mode) = (file("node.pem", "nonsense"), None)),
         ];
         for (wanted, change) in cases {
             let error = changed(change).unwrap_err().to_string();

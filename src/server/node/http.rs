@@ -1,5 +1,5 @@
-//! The HTTP port, with or without TLS: `/livez`, `/readyz` and `/metrics` for orchestrators and
-//! Prometheus, the API under `/v1`, the console at `/`, and SQS at any path.
+//! The HTTP port, with or without TLS: `/livez` and `/readyz` for orchestrators, `/metrics` for
+//! monitors, the API under `/v1`, the console at `/`, and SQS at any path.
 //!
 //! A connection passes three limits, so that strangers keep neither users nor probes out:
 //!
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::request::Parts;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, ORIGIN, X_CONTENT_TYPE_OPTIONS};
@@ -32,7 +32,7 @@ use super::accept::{DROPPED, HTTP, OUT_OF_DESCRIPTORS};
 use super::handshakes::Place;
 use super::ports::Ports;
 use crate::adapters::console;
-use crate::adapters::http::{self as api, Peer, sqs};
+use crate::adapters::http::{self as api, ApiError, Peer, sqs};
 use crate::support::log::debug;
 use crate::support::tls::{AcceptError, Port, TlsMode};
 use crate::transport::Listener;
@@ -223,8 +223,11 @@ impl HttpServer {
             };
             return self.finish(response);
         }
+        if request.uri().path() == "/metrics" && is_read(request.method()) {
+            return self.metrics(&request.into_parts().0, peer).await;
+        }
         if !request.uri().path().starts_with("/v1/") {
-            return without_token(&request.into_parts().0, self.health.as_ref()).await;
+            return without_token(&request.into_parts().0, self.health.as_ref());
         }
         let (mut origin, mut preflight) = (None, None);
         if request.headers().contains_key(ORIGIN) {
@@ -243,6 +246,17 @@ impl HttpServer {
             api::share_with(origin, &mut response);
         }
         response
+    }
+
+    /// The whole page or a refusal. A shorter page would silence the alerts.
+    async fn metrics(&self, request: &Parts, peer: &Peer) -> Response {
+        if let Err(why) = super::api::admit_monitor(&self.ports, request).await {
+            if !why.code.retryable() {
+                self.ports.access.log.refused(None, &peer.addr, "read the metrics", &why);
+            }
+            return self.finish(ApiError::from(why).into_response());
+        }
+        api::in_pieces(with_type(StatusCode::OK, self.health.metrics().await, METRICS_TYPE))
     }
 
     /// The API's routes, or why they cannot take a request of this connection.
@@ -264,15 +278,19 @@ impl HttpServer {
     }
 }
 
-/// Answers a request outside the API.
-async fn without_token(request: &Parts, health: &dyn HealthSource) -> Response {
+fn is_read(method: &Method) -> bool {
+    matches!(*method, Method::GET | Method::HEAD)
+}
+
+/// Answers a request outside the API and the metrics.
+fn without_token(request: &Parts, health: &dyn HealthSource) -> Response {
     if let Some(refusal) = sqs::refuse_other_protocol(request) {
         return refusal;
     }
     let path = request.uri.path();
     let asset = console::asset(path);
     let exists = asset.is_some() || matches!(path, "/livez" | "/readyz" | "/metrics");
-    if exists && !matches!(request.method, Method::GET | Method::HEAD) {
+    if exists && !is_read(&request.method) {
         let mut refused = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".into());
         refused.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return refused;
@@ -286,9 +304,6 @@ async fn without_token(request: &Parts, health: &dyn HealthSource) -> Response {
             Ok(()) => plain(StatusCode::OK, "ok\n".into()),
             Err(reason) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },
-        "/metrics" => {
-            api::in_pieces(with_type(StatusCode::OK, health.metrics().await, METRICS_TYPE))
-        }
         _ => {
             let known =
                 "the console at /, /livez, /readyz, /metrics, and the routes in /v1/openapi.json";
@@ -395,7 +410,8 @@ mod tests {
             let address = listener.local_addr().unwrap();
             let health = Arc::new(Fake(health));
             let server = tokio::spawn(serve(listener, ports.clone(), health, Shutdown::default()));
-            let request = format!("{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+            let request =
+                format!("{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
             let answer = ask(address, &request).await;
             assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{line}: {answer}");
             assert!(answer.contains(body), "{line}: {answer}");

@@ -22,6 +22,7 @@ pub(crate) mod health;
 mod hosts;
 mod http;
 mod join;
+mod known_monitors;
 mod known_peers;
 mod leaderless;
 pub(crate) mod listeners;

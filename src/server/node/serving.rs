@@ -276,6 +276,8 @@ impl RunningNode {
     pub fn follow_access(&self, context: &NodeContext) -> impl Future<Output = ()> + use<> {
         let (replica, mut current) = (self.replica(), context.ports.credentials.current());
         let review = authenticate::review_periodically(self.services.clone());
+        let dir = context.settings.data_dir.clone();
+        let monitors = super::known_monitors::save_periodically(self.services.clone(), dir);
         let follow_token = async move {
             replica.set_token(current.get().cluster_token.text());
             while let Some(current) = current.changed().await {
@@ -283,7 +285,7 @@ impl RunningNode {
             }
         };
         async {
-            tokio::join!(review, follow_token);
+            tokio::join!(review, monitors, follow_token);
         }
     }
 

@@ -92,6 +92,11 @@ impl Secret {
         all.fold(false, |found, token| found | equal(token, presented))
     }
 
+    /// Whether there is a token.
+    pub fn is_required(&self) -> bool {
+        self.token.is_some()
+    }
+
     /// Whether `presented` matches, or no token is required.
     pub fn admits(&self, presented: &str) -> bool {
         self.token.is_none() || self.matches(presented)

@@ -89,7 +89,11 @@ impl Manifest {
     /// Reads it, and checks what only Kubernetes acts on.
     pub fn read(with_tls: bool) -> Manifest {
         let file = read("kubernetes/aqueduct.yaml");
-        let objects = documents(&if with_tls { file.replace("#- ", "- ") } else { file });
+        let chosen = |line: &str| match line.contains("TLS_MODE") || line.contains("tcp://") {
+            is_plain if is_plain == with_tls => format!("{line}\n"),
+            _ => line.replace("#- ", "- ") + "\n",
+        };
+        let objects = documents(&file.lines().map(chosen).collect::<String>());
         let [clients, headless, budget, set] = &objects[..] else { panic!("{objects:?}") };
         let template = &set["spec"]["template"];
         let anti_affinity = &template["spec"]["affinity"]["podAntiAffinity"];

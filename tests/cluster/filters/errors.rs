@@ -16,7 +16,7 @@ async fn errors_in_metrics(cluster: &Cluster, proxy: &str) -> Option<f64> {
     let leader = cluster.leader().await;
     let node = cluster.local.nodes.iter().find(|node| node.ready.node_id == leader)?;
     let mut stream = TcpStream::connect(&node.ready.http_addr).await.expect("connect");
-    let request = "GET /metrics HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
+    let request = "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     stream.write_all(request.as_bytes()).await.expect("ask");
     let mut text = String::new();
     stream.read_to_string(&mut text).await.expect("an answer");

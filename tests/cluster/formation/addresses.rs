@@ -13,7 +13,7 @@ async fn in_own_network(script: &str) {
         ip link set lo up
         echo the-token-of-the-cluster >cluster.token
         echo the-token-of-the-clients >client.token
-        export AQUEDUCT_BALLAST=0 AQUEDUCT_CLUSTER_TOKEN_FILE=cluster.token
+        export AQUEDUCT_BALLAST=0 AQUEDUCT_TLS_MODE=off AQUEDUCT_CLUSTER_TOKEN_FILE=cluster.token
         export AQUEDUCT_CLIENT_TOKEN_FILE=client.token AQUEDUCT_TOKEN_FILE=client.token
         start() { "$0" node --data-dir node --bootstrap "$@" >log 2>&1 & node=$!; }
         logged() { until grep -q "$1" log; do kill -0 $node; sleep 0.1; done; }

@@ -124,8 +124,9 @@ enum Failed {
 }
 
 impl AdminClient<Network> {
-    /// Creates a client that dials as the scheme of each address says, trusting the system's CAs, and
-    /// over TCP without one. For another CA, pass a [`Network`] to [`AdminClient::over`].
+    /// Creates a client that dials as the scheme of each address says, trusting the system's CAs. An
+    /// address without one means TLS if a token goes beyond loopback, and otherwise TCP. For another CA,
+    /// pass a [`Network`] to [`AdminClient::over`].
     pub fn by_scheme(options: AdminOptions) -> AdminClient<Network> {
         AdminClient::over(Network::default(), options)
     }
@@ -290,7 +291,7 @@ impl<N: Net> AdminClient<N> {
     ) -> Result<(Watched, Welcome), Missed> {
         let attempt = || async move {
             let patience = patience.min(deadline.saturating_duration_since(Instant::now()));
-            let dialled = dial::attempt(&self.net, addr, hello.encode(), patience).await;
+            let dialled = dial::attempt(&self.net, addr, hello, patience).await;
             match dialled.map(|(stream, to)| (Watched::start(stream), to)) {
                 Ok((service, welcome)) if wants_service && welcome.event_bytes_max == 0 => {
                     Err(Missed::OutOfService(service, welcome))

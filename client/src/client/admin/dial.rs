@@ -11,7 +11,7 @@ use crate::transport::{Net, reunite};
 use crate::types::Rejection;
 use crate::wire::admin::AdminServiceClient;
 use crate::wire::admin::server::AdminStream;
-use crate::wire::{Encoded, Hello, Welcome};
+use crate::wire::{Hello, Welcome};
 
 /// Why an admin connection could not be opened.
 #[derive(Debug, Error)]
@@ -33,7 +33,7 @@ pub async fn dial_admin<N: Net>(
     patience: Duration,
 ) -> Result<(AdminServiceClient, Welcome), DialError> {
     let (stream, welcome) =
-        attempt(net, addr, hello.encode(), patience).await.map_err(|(error, _)| error)?;
+        attempt(net, addr, hello, patience).await.map_err(|(error, _)| error)?;
     Ok((AdminServiceClient::start(stream), welcome))
 }
 
@@ -41,7 +41,7 @@ pub async fn dial_admin<N: Net>(
 pub(super) async fn attempt<N: Net>(
     net: &N,
     addr: &str,
-    hello: Encoded,
+    hello: &Hello,
     patience: Duration,
 ) -> Result<(Box<dyn AdminStream>, Welcome), (DialError, Attempt)> {
     let unreachable = |reason: String| DialError::Unreachable { addr: addr.into(), reason };

@@ -130,7 +130,8 @@ pub struct AdminClient<N: Net = TcpNet> {
 }
 
 impl AdminClient {
-    /// Creates a client that uses TCP. It connects at the first request.
+    /// Creates a client that uses TCP. It connects at the first request. With a token, an address
+    /// beyond loopback needs the scheme `tcp://`; for TLS, use [`AdminClient::by_scheme`].
     pub fn new(options: AdminOptions) -> AdminClient {
         AdminClient::over(TcpNet, options)
     }

@@ -114,7 +114,7 @@ impl Connector {
             Some(Error::InvalidCertificate(why)) => Some(self.explain(addr, why)),
             Some(Error::InvalidMessage(InvalidContentType | UnknownProtocolVersion)) => {
                 let hint = "the node has no certificate: set its tls_cert_file, or connect without \
-                            TLS (drop tls:// and --ca-file)";
+                            TLS (write the address with tcp://)";
                 let error = TlsError::new(format!("{addr} does not speak TLS"), hint);
                 Some(error.caused_by(Cause::PlainAnswer))
             }

@@ -24,6 +24,10 @@
 {{- end }}
 {{- include "aqueduct.checkText" (list "image.tag" .Values.image.tag) }}
 
+{{- if not (kindIs "bool" .Values.tls.enabled) }}
+  {{- fail (printf "tls.enabled is not set. Set it to true, with a certificate in the secret %s, or to false to send tokens and events in clear." (include "aqueduct.tls" .)) }}
+{{- end }}
+
 {{- if lt (int .Values.replicas) 3 }}
   {{- fail (printf "replicas is %d. With fewer than 3 nodes, each restart stops the cluster, and one lost volume can lose events. Set at least 3." (int .Values.replicas)) }}
 {{- end }}

@@ -85,6 +85,10 @@ app.kubernetes.io/name: {{ include "aqueduct.name" . | toYaml }}
 {{ .Values.tls.secretName | default (printf "%s-tls" (include "aqueduct.name" .)) }}
 {{- end }}
 
+{{- define "aqueduct.monitor" -}}
+{{ .Values.monitoring.secretName | default (printf "%s-monitor" (include "aqueduct.name" .)) }}
+{{- end }}
+
 {{/* The label `job` of the release's metrics. */}}
 {{- define "aqueduct.job" -}}
 {{ include "aqueduct.name" . }}/{{ include "aqueduct.namespace" . }}

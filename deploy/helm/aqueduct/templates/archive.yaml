@@ -5,7 +5,7 @@
 {{- $name := include "aqueduct.name" . }}
 {{- $servers := list }}
 {{- range until (int .Values.replicas) }}
-{{- $servers = append $servers (printf "%s-%d.%s-nodes.%s.svc" $name . $name (include "aqueduct.namespace" $)) }}
+{{- $servers = append $servers (printf "%s://%s-%d.%s-nodes.%s.svc" (ternary "tcp" "tls" (empty $.Values.tls.enabled)) $name . $name (include "aqueduct.namespace" $)) }}
 {{- end }}
 {{- $container := dict "Chart" .Chart "Values" (set (pick .Values "image" "global" "securityContext") "resources" $archive.resources) -}}
 apiVersion: apps/v1

@@ -13,6 +13,8 @@ spec:
   endpoints:
     - port: http
       interval: {{ .Values.monitoring.interval }}
+      authorization:
+        credentials: {name: {{ include "aqueduct.monitor" . | quote }}, key: token}
       {{- if .Values.tls.enabled }}
       scheme: https
       tlsConfig:

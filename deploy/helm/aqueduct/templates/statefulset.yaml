@@ -103,16 +103,18 @@ spec:
             - {name: AQUEDUCT_CLUSTER_TOKEN_FILE, value: /etc/aqueduct/tokens/cluster.token}
             - {name: AQUEDUCT_CLIENT_TOKEN_FILE, value: /etc/aqueduct/tokens/client.token}
             # For commands: kubectl exec {{ $name }}-0 -- aqueduct status
-            - {name: AQUEDUCT_SERVERS, value: $(POD).$(DOMAIN)}
             - {name: AQUEDUCT_TOKEN_FILE, value: /etc/aqueduct/tokens/client.token}
-            {{- $off := ternary "" "#" .Values.tls.enabled }}
-            {{- if $off }}
-            # For TLS without Helm, make the secret {{ include "aqueduct.tls" . }} and take the # from these four lines.
-            {{- end }}
-            {{ $off }}- {name: AQUEDUCT_TLS_CERT_FILE, value: /etc/aqueduct/tls/tls.crt}
-            {{ $off }}- {name: AQUEDUCT_TLS_KEY_FILE, value: /etc/aqueduct/tls/tls.key}
-            {{ $off }}- {name: AQUEDUCT_TLS_CA_FILE, value: /etc/aqueduct/tls/ca.crt}
-            {{ $off }}- {name: AQUEDUCT_CA_FILE, value: /etc/aqueduct/tls/ca.crt}
+            {{- $tls := ternary "#" "" (empty .Values.tls.enabled) }}
+            {{- $plain := ternary "" "#" (empty .Values.tls.enabled) }}
+            # A node needs one of the next two groups. The first is for TLS, with the secret {{ include "aqueduct.tls" . }}.
+            {{ $tls }}- {name: AQUEDUCT_TLS_CERT_FILE, value: /etc/aqueduct/tls/tls.crt}
+            {{ $tls }}- {name: AQUEDUCT_TLS_KEY_FILE, value: /etc/aqueduct/tls/tls.key}
+            {{ $tls }}- {name: AQUEDUCT_TLS_CA_FILE, value: /etc/aqueduct/tls/ca.crt}
+            {{ $tls }}- {name: AQUEDUCT_CA_FILE, value: /etc/aqueduct/tls/ca.crt}
+            {{ $tls }}- {name: AQUEDUCT_SERVERS, value: $(POD).$(DOMAIN)}
+            # With the second, tokens and events cross the network in clear.
+            {{ $plain }}- {name: AQUEDUCT_TLS_MODE, value: "off"}
+            {{ $plain }}- {name: AQUEDUCT_SERVERS, value: "tcp://$(POD).$(DOMAIN)"}
             {{- if and .Values.tls.enabled .Values.tls.acceptPlain }}
             - {name: AQUEDUCT_TLS_MODE, value: optional}
             {{- end }}

@@ -17,7 +17,7 @@ use crate::args::BenchAccess;
 use crate::support::connect;
 use crate::support::exit::Failure;
 use crate::transport::{Net, Network};
-use crate::types::parse;
+use crate::types::parse::{self, Scheme};
 
 /// The default of `--http-port`.
 const HTTP_PORT: u16 = 7403;
@@ -26,6 +26,7 @@ const HTTP_PORT: u16 = 7403;
 #[derive(Clone)]
 pub struct Endpoint {
     network: Network,
+    scheme: Option<Scheme>,
     addr: String,
     /// Header lines, each with its line end.
     headers: String,
@@ -34,6 +35,7 @@ pub struct Endpoint {
 impl Endpoint {
     /// The HTTP port of a spawned cluster's leader, or else `port` on the first of `--servers`.
     pub async fn of(bench: &BenchCluster, port: Option<u16>) -> Result<Endpoint, Failure> {
+        let mut scheme = None;
         let addr = match &bench.cluster {
             Some(cluster) => {
                 let leader = wait_until_healthy(bench, cluster.nodes.len()).await?;
@@ -42,13 +44,16 @@ impl Endpoint {
             }
             None => {
                 let first = connect::servers(&bench.load).swap_remove(0);
-                let address = parse::scheme(&first).map_or(first.as_str(), |(_, rest)| rest);
+                let (written, address) = parse::scheme(&first).unwrap_or((None, &first));
+                scheme = written.filter(|scheme| matches!(scheme, Scheme::Tcp | Scheme::Tls));
                 let port = port.unwrap_or(HTTP_PORT);
                 format!("{}:{port}", address.rsplit_once(':').map_or(address, |(host, _)| host))
             }
         };
         let mut endpoint = Endpoint::new(connect::network(&bench.load)?, addr);
         let token = connect::token(&bench.load)?;
+        let is_exposed = !token.is_empty() && !parse::is_loopback(&endpoint.addr);
+        endpoint.scheme = scheme.or(is_exposed.then_some(Scheme::Tls));
         if !token.is_empty() {
             endpoint.headers += &format!("authorization: Bearer {token}\r\n");
         }
@@ -67,7 +72,7 @@ impl Endpoint {
     }
 
     fn new(network: Network, addr: String) -> Endpoint {
-        Endpoint { network, headers: format!("host: {addr}\r\n"), addr }
+        Endpoint { network, scheme: None, headers: format!("host: {addr}\r\n"), addr }
     }
 
     /// The server's `HOST:PORT`.
@@ -76,7 +81,8 @@ impl Endpoint {
     }
 
     pub async fn connect(&self) -> Result<Connection> {
-        Ok(Connection::new(self.network.dial(&self.addr).await?))
+        let scheme = self.scheme.map(|scheme| format!("{scheme}://")).unwrap_or_default();
+        Ok(Connection::new(self.network.dial(&(scheme + &self.addr)).await?))
     }
 
     /// The first lines of a request. Further headers and an empty line must follow.

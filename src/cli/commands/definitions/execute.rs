@@ -142,7 +142,7 @@ impl Run<'_> {
                 job.change,
                 !answer.unchanged.iter().any(|step| causes.get(*step) == Some(&job.change)),
             );
-            warn_of_bridge(self.admin, &self.changes[job.change], &job.requests).await;
+            warn_of_bridge(self.admin, &self.changes[job.change]).await;
         }
     }
 }
@@ -168,15 +168,13 @@ async fn send(admin: &Admin, change: &Change, requests: Vec<Request>) -> Result<
             _ => {}
         }
     }
-    warn_of_bridge(admin, change, &requests).await;
+    warn_of_bridge(admin, change).await;
     Ok(has_changed)
 }
 
-async fn warn_of_bridge(admin: &Admin, change: &Change, requests: &[Request]) {
-    if let Some(Definition::Bridge(spec)) = &change.new {
-        let has_token =
-            matches!(requests, [Request::DefineBridge { wish, .. }] if !wish.token.is_empty());
-        bridge::warn(admin, &change.key.name, &spec.servers, has_token).await;
+async fn warn_of_bridge(admin: &Admin, change: &Change) {
+    if let Some(Definition::Bridge(_)) = &change.new {
+        bridge::warn(admin, &change.key.name).await;
     }
 }
 

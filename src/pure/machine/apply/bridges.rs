@@ -11,6 +11,7 @@ use super::subscribe::check_types;
 use super::system;
 use crate::machine::capacity::commonest_prefix;
 use crate::machine::federation::bridge::{bridge_of, export_proxy, is_of_bridge};
+use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::unknown_proxy;
 use crate::machine::{Bridge, ImportBinding, Machine, Proxy, Reply, Settle};
 use crate::types::{
@@ -227,6 +228,25 @@ impl Machine {
         for bridge in self.bridges.values_mut().filter(|bridge| bridge.bond.is_none()) {
             Arc::make_mut(bridge).bond = Some(nobody);
         }
+    }
+
+    /// Whether a bridge sends its token in clear to an address without a scheme.
+    pub fn bridges_dial_in_clear(&self) -> bool {
+        self.level.follows(OldRule::BareBridgeAddressesArePlain)
+    }
+
+    /// A bridge with the addresses that it is to dial at this level.
+    pub fn bridge_to_dial(&self, bridge: &Bridge) -> Bridge {
+        let mut bridge = bridge.clone();
+        if self.bridges_dial_in_clear() {
+            bridge.keep_plain_addresses();
+        }
+        bridge
+    }
+
+    /// Keeps the links of all bridges when an address without a scheme begins to mean TLS.
+    pub(in crate::machine) fn write_bridge_schemes(&mut self) {
+        self.bridges.values_mut().for_each(|bridge| Arc::make_mut(bridge).keep_plain_addresses());
     }
 
     pub(super) fn bridge_mut(&mut self, id: BridgeId) -> Result<&mut Bridge, Rejection> {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::ImportBinding;
 use crate::machine::state_hash::{self, HashKind};
+use crate::types::parse::is_loopback;
 use crate::types::{BridgeId, BridgeSpec, Direction, Leg, Name, PinnedClusters, ProxyUpdate};
 
 /// What the name of a bridge's proxies begins with.
@@ -73,6 +74,19 @@ impl Bridge {
             self.learned_servers.clear();
         }
         self.spec = spec;
+    }
+
+    /// Writes `tcp://` before each address that would otherwise mean TLS, because it has no scheme and
+    /// leads the token beyond loopback.
+    pub(crate) fn keep_plain_addresses(&mut self) {
+        if self.spec.token.is_empty() {
+            return;
+        }
+        for server in self.spec.servers.iter_mut().chain(&mut self.learned_servers) {
+            if !server.contains("://") && !is_loopback(server) {
+                server.insert_str(0, "tcp://");
+            }
+        }
     }
 
     fn lane_number(&self, leg: &Leg) -> Option<u64> {

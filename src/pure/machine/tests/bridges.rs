@@ -494,3 +494,36 @@ fn the_stored_entry_and_snapshot_with_a_changed_bridge_are_read() {
     let extras = machine.member_extras(&name("eu"));
     assert_eq!((extras.relay, extras.previous), (true, Some((old, Timestamp(8).plus_millis(5)))));
 }
+
+#[test]
+fn a_bridge_with_a_token_keeps_its_plain_addresses_when_level_19_begins() {
+    let mut world = World::new();
+    let given = ["there:1", "tls://there:1", "rpc://there:1", "127.0.0.1:1"].map(String::from);
+    let define = |world: &mut World, bridge: &str, token: &str| {
+        let (local, remote) = (Name::default_channel(), Name::default_channel());
+        let legs = vec![Leg { way: Direction::Import, local, remote, types: Default::default() }];
+        let (servers, token) = (given.to_vec(), token.into());
+        let wish = Box::new(BridgeSpec { servers, token, legs, ..Default::default() });
+        world.apply(Command::DefineBridge { name: name(bridge), wish }).unwrap();
+    };
+    let servers = |machine: &Machine, bridge: &str| {
+        let stored = machine.bridge(&name(bridge)).unwrap();
+        (stored.spec.servers.clone(), machine.bridge_to_dial(stored).spec.servers)
+    };
+    let mut plain = given.to_vec();
+    plain[0] = "tcp://there:1".into();
+    define(&mut world, "old", "secret");
+    define(&mut world, "open", "");
+    assert_eq!(servers(&world.machine, "old"), (given.to_vec(), plain.clone()));
+
+    world.apply(Command::BeginProtocol19).unwrap();
+    define(&mut world, "new", "secret");
+    world.apply(Command::BeginProtocol19).unwrap();
+    let restarted = Machine::decode(&world.machine.encode()).unwrap();
+    for machine in [&world.machine, &restarted] {
+        assert_eq!(servers(machine, "old"), (plain.clone(), plain.clone()));
+        for bridge in ["open", "new"] {
+            assert_eq!(servers(machine, bridge), (given.to_vec(), given.to_vec()));
+        }
+    }
+}

@@ -51,6 +51,8 @@ const STANDBY_AFTER: Duration = Duration::from_millis(limits::STANDBY_AFTER_MS);
 pub struct BridgeConnection<N: Net, E, C> {
     pub node: supervisor::Options<N, E, C>,
     pub bridge: Bridge,
+    /// The peer's addresses as they are dialled.
+    pub servers: Vec<String>,
     /// The members of the peer, which all clients of the bridge share.
     pub members: KnownMembers,
     pub peer_admin: Arc<AdminClient<N>>,
@@ -132,7 +134,7 @@ impl<N: Net, E: Runtime, C: Cluster> BridgeConnection<N, E, C> {
         patience: Duration,
     ) -> Result<Client, Rejection> {
         let spec = self.bridge.spec();
-        let mut options = Options::new(spec.servers.clone()).token(spec.token.clone());
+        let mut options = Options::new(self.servers.clone()).token(spec.token.clone());
         options.name = format!("bridge {} of cluster {}", self.bridge.name(), self.node.cluster_id);
         (options.cluster, options.connect_timeout) = (cluster, patience);
         self.connect(&self.node.net, options, self.members.clone()).await

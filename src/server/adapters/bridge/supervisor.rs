@@ -175,12 +175,15 @@ fn start<N: Net, E: Runtime, C: Cluster>(
     let status = node.handle.board.open(bridge, node.env.clone());
     let (node, bridge, pair) = (node.clone(), bridge.clone(), definition.pair);
     let env = node.env.clone();
-    let members = super::known_members(&bridge);
+    let dialled = node.cluster.read(|machine| machine.bridge_to_dial(&bridge));
+    let members = super::known_members(&dialled);
     let peer_admin =
-        super::admin_of_peer(node.net.clone(), &bridge, node.version_max, members.clone());
+        super::admin_of_peer(node.net.clone(), &dialled, node.version_max, members.clone());
     let peer_admin = Arc::new(peer_admin);
     let attached = Arc::default();
-    let connection = BridgeConnection { node, bridge, members, peer_admin, attached, pair, status };
+    let servers = dialled.spec.servers;
+    let connection =
+        BridgeConnection { node, bridge, servers, members, peer_admin, attached, pair, status };
     let (stop, mut stopped) = watch(());
     env.spawn(async move {
         tokio::select! { biased;

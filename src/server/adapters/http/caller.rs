@@ -21,6 +21,8 @@ use crate::types::{Code, Name, Rejection, TokenDigest};
 pub struct Caller {
     api: Api,
     principal: Principal,
+    /// What root has presented. Its requests share one account, whichever client token they have.
+    root_token: Option<Arc<str>>,
     account: Arc<Account>,
     peer: Arc<Peer>,
     stopping: watch::Receiver<bool>,
@@ -104,6 +106,7 @@ impl Caller {
             return Err(stopped().into());
         }
         let (options, log) = (api.options(), &api.options().log);
+        let presented = token.unwrap_or_default();
         let (principal, token) =
             authenticate(&*options.authenticator, options.without_token, parts, token)
                 .await
@@ -116,7 +119,8 @@ impl Caller {
             log.refused(Some(principal.name().as_str()), &peer.addr, "connect", &why.message);
         })?;
         let account = accounts.of(&principal, token);
-        Ok(Caller { api: api.clone(), principal, account, peer, stopping })
+        let root_token = (principal == Principal::Root).then(|| presented.into());
+        Ok(Caller { api: api.clone(), principal, root_token, account, peer, stopping })
     }
 
     pub fn api(&self) -> &Api {
@@ -177,8 +181,15 @@ impl Caller {
     /// its sending side, or the node stops.
     pub async fn ended(&self) -> Rejection {
         let mut stopping = self.stopping.clone();
+        let replaced = async {
+            match &self.root_token {
+                Some(token) => self.api.options().authenticator.root_refused(token).await,
+                None => std::future::pending().await,
+            }
+        };
         tokio::select! { biased;
             reason = self.account.ended() => reason,
+            () = replaced => token_replaced(),
             () = self.peer.input_ended() => hung_up(),
             _ = stopping.wait_for(|stopping| *stopping) => stopped(),
         }
@@ -190,6 +201,24 @@ fn is_probe(request: &Parts, why: &Rejection) -> bool {
     why.code == Code::Unauthorized
         && request.uri.path() == "/v1/whoami"
         && !request.headers.contains_key(AUTHORIZATION)
+}
+
+/// Refuses a request for `/metrics` unless it is a monitor's. It takes no place among the API's
+/// connections, so a node that has none left can still be watched.
+pub async fn admit_monitor(
+    authenticator: &dyn Authenticator,
+    without_token: WithoutToken,
+    request: &Parts,
+) -> Result<(), Rejection> {
+    let token = token::bearer(request);
+    let (principal, _) =
+        authenticate(authenticator, without_token, request, token.as_deref()).await?;
+    principal.decide(Need::Monitor)
+}
+
+fn token_replaced() -> Rejection {
+    Rejection::new(Code::Unauthorized, "the node's client token was replaced")
+        .hint("send the request again with the new token")
 }
 
 fn hung_up() -> Rejection {
@@ -268,6 +297,10 @@ mod tests {
 
         fn is_root(&self, token: &str) -> bool {
             self.0 == Some(token)
+        }
+
+        fn root_refused(&self, _: &str) -> BoxFuture<'static, ()> {
+            Box::pin(std::future::pending())
         }
 
         fn principal(&self, _: &TokenDigest) -> Option<Principal> {

@@ -66,6 +66,7 @@ use tower_service::Service;
 use utoipa_axum::router::OpenApiRouter;
 
 use self::accounts::Accounts;
+pub use self::caller::admit_monitor;
 use self::caller::{Caller, ConsentingCaller, EventsCaller, ReadingCaller};
 pub use self::cors::{AllowedOrigins, share_with};
 pub use self::error::ApiError;
@@ -87,6 +88,8 @@ pub trait Authenticator: Send + Sync + 'static {
     fn requires_token(&self) -> bool;
     /// Whether `token` is the node's client token.
     fn is_root(&self, token: &str) -> bool;
+    /// Completes when a request with `token` would no longer be root's.
+    fn root_refused(&self, token: &str) -> BoxFuture<'static, ()>;
     /// The owner of a token, as far as this node has applied the log.
     fn principal(&self, token: &TokenDigest) -> Option<Principal>;
     /// The owner of a token that this node does not know, according to the leader.

@@ -1,6 +1,7 @@
 //! The checks of a hello that need no replicated state.
 
 use super::ListenerConfig;
+use crate::node::credentials::Current;
 use crate::node::token::Secret;
 use crate::types::{ClusterId, Code, Rejection, TokenDigest, advice};
 use crate::wire::{Hello, Service};
@@ -45,6 +46,40 @@ pub fn admit(
             Err(Rejection::new(Code::WrongCluster, message).hint("check the address"))
         }
         _ => Ok(hello),
+    }
+}
+
+/// The peer port gives all events and rights, so a node that asks its clients for a token must ask its
+/// peers for a token or a certificate. `adapter` is how the caller is connected.
+pub fn check_peer(config: &ListenerConfig, adapter: &str) -> Result<(), Rejection> {
+    if config.requires != Requires::ClusterToken || adapter == "tls" {
+        return Ok(());
+    }
+    let current = config.ports.credentials.current().peek();
+    if current.client_token.is_required() && !current.cluster_token.is_required() {
+        let message = "this node has a client token and no cluster token, so it admits no node \
+                       without a certificate";
+        return Err(Rejection::new(Code::Unauthorized, message)
+            .hint("give all nodes the same cluster_token_file"));
+    }
+    Ok(())
+}
+
+/// Completes when the node's own token that `hello` was admitted with has been replaced. Those of users
+/// and member clusters are reviewed with the replicated state.
+pub fn token_replaced(hello: &Hello, config: &ListenerConfig) -> impl Future<Output = ()> + use<> {
+    let credentials = &config.ports.credentials;
+    let of: Option<fn(&Current) -> &Secret> = match config.requires {
+        Requires::ClusterToken => Some(|current| &current.cluster_token),
+        Requires::ClientToken if hello.member.is_none() => Some(|current| &current.client_token),
+        Requires::ClientToken | Requires::Nothing => None,
+    };
+    let refused = of.map(|of| credentials.token_refused(of, &hello.token));
+    async move {
+        match refused {
+            Some(refused) => refused.await,
+            None => std::future::pending().await,
+        }
     }
 }
 

@@ -54,7 +54,7 @@ impl Acceptor {
         };
         let Some(((connection, _slot), mut carrier, is_plain)) = greeted else { return };
         tokio::select! { biased;
-            () = beside(self.hand_over(connection), &mut carrier) => {}
+            () = beside(self.serve_while_admitted(connection), &mut carrier) => {}
             () = self.config.ports.credentials.plain_refused(), if is_plain => return,
         }
         carrier.await;

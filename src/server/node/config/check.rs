@@ -12,8 +12,10 @@ use super::Settings;
 use super::check_adapters::check_adapters;
 use super::check_cluster::check_cluster;
 use super::check_tls::check_tls;
+use crate::node::known_peers;
 use crate::node::listeners::{self, Listener, Serves};
 use crate::support::env::memory;
+use crate::support::tls::TlsMode;
 use crate::types::limits;
 use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
@@ -75,6 +77,7 @@ fn check_all(settings: &Settings, undialable: Level) -> Vec<Finding> {
     check_cluster_name(settings, &mut findings);
     check_memory(settings, &mut findings);
     check_tokens(settings, &mut findings);
+    check_peer_admission(settings, &mut findings);
     check_tls(settings, &mut findings);
     check_adapters(settings, &mut findings);
     check_data_dir(&settings.data_dir, &mut findings);
@@ -155,16 +158,14 @@ fn check_exposure(settings: &Settings, findings: &mut Findings) {
             continue;
         };
         let (key, is_http) = (listener.key, matches!(listener.serves, Serves::Http));
-        if is_http {
-            findings.warn(key, "health and metrics are readable by anyone who reaches the port");
-        }
         let exposed = format!("{address} is reachable from other machines without a {secret}");
         match (is_set, settings.insecure_bind) {
             (true, _) => {}
             (_, true) => findings.warn(key, format!("{exposed}; allowed by insecure_bind")),
-            _ if is_http => {
-                findings.warn(key, format!("the HTTP API is off, because {exposed}: set one"))
-            }
+            _ if is_http => findings.warn(
+                key,
+                format!("the HTTP API is off, and so is /metrics, because {exposed}: set one"),
+            ),
             _ => findings.error(key, format!("{exposed}: set {secret}, or pass --insecure-bind")),
         }
     }
@@ -181,6 +182,25 @@ fn check_tokens(settings: &Settings, findings: &mut Findings) {
         if file.is_none() && also.is_some() {
             findings.error(&also_key, format!("a second token needs a first: set {key}"));
         }
+    }
+}
+
+/// A node that admits no peer can only be the single node of its cluster.
+fn check_peer_admission(settings: &Settings, findings: &mut Findings) {
+    let has_token = settings.cluster_token_file.is_some();
+    let has_certificate = settings.effective_tls_mode() != TlsMode::Off;
+    if settings.client_token_file.is_none() || has_token || has_certificate {
+        return;
+    }
+    let key = "cluster_token_file";
+    let text = "not set, so this node, which has a client token, admits no other node";
+    let has_peers = !settings.join.is_empty()
+        || settings.founders().len() > 1
+        || !known_peers::read(&settings.data_dir).is_empty();
+    if has_peers {
+        findings.error(key, format!("{text}: give all nodes the same cluster token"));
+    } else {
+        findings.ok(key, text);
     }
 }
 
@@ -377,7 +397,7 @@ mod tests {
             (Level::Error, "peer", "cluster_token_file", Box::new(|c| c.peer = "[::]:1".into())),
             (Level::Error, "admin", "write HOST:PORT", Box::new(|c| c.admin = "nonsense".into())),
             (Level::Error, "admin", "is taken by 'peer'", Box::new(|c| c.admin = c.peer.clone())),
-            (Level::Warn, "http", "readable by anyone", Box::new(|c| c.http = "0.0.0.0:1".into())),
+            (Level::Warn, "http", "so is /metrics", Box::new(|c| c.http = "0.0.0.0:1".into())),
             (
                 Level::Error,
                 "cluster_token_file",
@@ -448,6 +468,15 @@ mod tests {
                 "one of them",
                 Box::new(|c| {
                     c.bootstrap = true;
+                    c.join = vec!["127.0.0.1:1".into()];
+                }),
+            ),
+            (
+                Level::Error,
+                "cluster_token_file",
+                "admits no other node",
+                Box::new(|c| {
+                    c.client_token_file = Some("token".into());
                     c.join = vec!["127.0.0.1:1".into()];
                 }),
             ),

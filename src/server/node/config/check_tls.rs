@@ -4,13 +4,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::check::{Findings, check_private, is_remote};
 use super::{Finding, Level, Settings};
-use crate::node::listeners::{self, Protocol};
+use crate::node::listeners::{self, Listener, Protocol};
 use crate::support::tls::{CertificateInfo, NodeTls, TlsError, TlsMode};
+use crate::types::advice;
 
 pub(super) fn check_tls(settings: &Settings, findings: &mut Findings) {
     let mode = settings.effective_tls_mode();
     if mode != TlsMode::Required {
-        check_plain_tokens(settings, mode, findings);
+        check_plain_tokens(settings, findings);
     }
     let certificates = match NodeTls::new(&settings.tls_files()) {
         Ok(tls) => tls.certificates(),
@@ -56,19 +57,39 @@ pub fn tls_finding(error: &TlsError) -> Finding {
     Finding { level: Level::Error, key, message: error.to_string() }
 }
 
-fn check_plain_tokens(settings: &Settings, mode: TlsMode, findings: &mut Findings) {
-    let advice = match mode {
-        TlsMode::Optional => "set tls_mode = \"required\" once everybody uses TLS",
-        _ => "set up TLS (docs/operate/security.md), or use a private network",
-    };
+/// Tokens cross a network in clear only if `tls_mode` says so.
+fn check_plain_tokens(settings: &Settings, findings: &mut Findings) {
     // QUIC is always encrypted.
-    for (listener, address) in
-        listeners::enabled(settings).filter(|(l, _)| l.protocol == Protocol::Tcp)
-    {
-        if listener.token(settings).is_some_and(|(_, is_set)| is_set) && is_remote(address) {
-            let text = format!("{address} takes tokens and events without encryption: {advice}");
-            findings.warn(listener.key, text);
-        }
+    let takes_token = |(listener, address): &(&Listener, &str)| {
+        listener.protocol == Protocol::Tcp
+            && listener.token(settings).is_some_and(|(_, is_set)| is_set)
+            && is_remote(address)
+    };
+    let keys: Vec<_> =
+        listeners::enabled(settings).filter(takes_token).map(|(l, _)| l.key).collect();
+    let mut peers = settings.join.iter().chain(&settings.initial_cluster);
+    let place = if !keys.is_empty() {
+        format!("at {}", keys.join(", "))
+    } else if settings.cluster_token_file.is_some() && peers.any(|peer| is_remote(peer)) {
+        "to the other nodes".into()
+    } else {
+        return;
+    };
+    let exposed = format!("cross the network without encryption {place}");
+    match settings.tls_mode {
+        None => findings.error(
+            "tls_mode",
+            format!(
+                "tokens and events would {exposed}: set tls_cert_file and tls_key_file ({} makes \
+                 them), or set tls_mode = \"off\" if you trust that network",
+                advice!(cert_init)
+            ),
+        ),
+        Some(TlsMode::Optional) => findings.warn(
+            "tls_mode",
+            format!("tokens and events may {exposed}: set \"required\" once everybody uses TLS"),
+        ),
+        Some(_) => findings.ok("tls_mode", format!("off, so tokens and events {exposed}")),
     }
 }
 
@@ -123,9 +144,30 @@ fn advertised_host(address: &str, advertised: Option<&str>) -> String {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use super::super::check_settings;
+    use super::super::{check_settings, load_settings};
     use super::*;
     use crate::support::tls::init_certificates;
+
+    /// Only checked: nothing listens or dials.
+    #[test]
+    fn tokens_beyond_loopback_need_a_certificate_or_the_mode_off() {
+        for (given, wanted) in [
+            ("client_token_file=t cluster_token_file=t", None),
+            ("listen=0.0.0.0 insecure_bind=true", None),
+            ("client_token_file=t listen=0.0.0.0", Some(Level::Error)),
+            ("client_token_file=t http=0.0.0.0 insecure_bind=true", Some(Level::Error)),
+            ("client_token_file=t rpc=0.0.0.0", Some(Level::Error)),
+            ("cluster_token_file=t peer=0.0.0.0", Some(Level::Error)),
+            ("cluster_token_file=t join=192.0.2.1", Some(Level::Error)),
+            ("client_token_file=t listen=0.0.0.0 tls_mode=off", Some(Level::Ok)),
+        ] {
+            let pairs = given.split(' ').filter_map(|pair| pair.split_once('='));
+            let flags: Vec<_> = pairs.map(|(key, text)| (key, text.to_string())).collect();
+            let found = check_settings(&load_settings(None, [], &flags).unwrap().settings);
+            let level = found.iter().find(|f| f.key == "tls_mode").map(|f| f.level);
+            assert_eq!(level, wanted, "{given}: {found:?}");
+        }
+    }
 
     #[test]
     fn faults_of_tls_settings_are_found() {
@@ -158,7 +200,7 @@ mod tests {
                 s.advertise_peer = Some("node-1:7401".into());
             }),
             (Level::Warn, "tls_ca_file", "this very certificate", &|s| s.tls_ca_file = None),
-            (Level::Warn, "listen", "without encryption", &|s| {
+            (Level::Warn, "tls_mode", "without encryption at listen", &|s| {
                 (s.listen, s.tls_mode) = ("0.0.0.0:1".into(), Some(TlsMode::Optional));
                 s.client_token_file = path("token");
             }),

@@ -132,7 +132,8 @@ pub struct Settings {
     /// PEM file with the roots that the other nodes are verified against.
     #[serde(with = "optional")]
     pub tls_ca_file: Option<PathBuf>,
-    /// Whether plain connections are refused. Unset, TLS is required if there is a certificate.
+    /// Whether plain connections are refused. Unset, TLS is required if there is a certificate, and
+    /// without one the node takes no token beyond loopback.
     #[serde(with = "mode")]
     pub tls_mode: Option<TlsMode>,
     /// The certificate for connections between nodes, if it is not `tls_cert_file`.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::context::{AdminContext, after_change};
-use super::drafts::{Draft, finished};
+use super::drafts::Draft;
 use super::rejections::unexpected_reply;
 use crate::adapters::bridge::{admin_of_peer, ask_peer, known_members, running_importer};
 use crate::client::{AdminClient, AdminError};
@@ -14,6 +14,7 @@ use crate::core::machine::{Bridge, Command, Machine, Reply};
 use crate::support::env::Runtime;
 use crate::support::log::warn;
 use crate::transport::Network;
+use crate::types::parse::{self, Scheme};
 use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, Code, Direction, Leg, Name, Rejection, Subscription,
     TokenDigest, advice,
@@ -47,7 +48,13 @@ impl AdminContext {
             self.check_leg_filter(&name, (leg.way, leg.source()), leg.types.filter())?;
         }
         spec.tag = self.env().random();
-        Ok(finished(Command::DefineBridge { name, wish: Box::new(spec) }))
+        Ok(Box::new(move |machine| {
+            // The machine refuses a second bridge of one name, which a command may accept.
+            if machine.bridge(&name).is_none() {
+                check_schemes(machine, &spec.servers, &spec.token)?;
+            }
+            Ok(Command::DefineBridge { name, wish: Box::new(spec) })
+        }))
     }
 
     /// Changes a bridge, and then removes the proxies of the imports that it no longer has.
@@ -73,6 +80,12 @@ impl AdminContext {
             self.check_leg_filter(&name, (leg.way, &leg.source), filter)?;
         }
         Ok(Box::new(move |machine| {
+            // Stored addresses go on as they are, unless they get their first token.
+            if let Some(old) = machine.bridge(&name).map(Bridge::spec) {
+                let mut servers = update.servers.as_ref().unwrap_or(&old.servers).clone();
+                servers.retain(|server| old.token.is_empty() || !old.servers.contains(server));
+                check_schemes(machine, &servers, update.token.as_ref().unwrap_or(&old.token))?;
+            }
             Ok(Command::UpdateBridge { bridge: id_of(machine, &name)?, update: Box::new(update) })
         }))
     }
@@ -175,6 +188,7 @@ impl AdminContext {
 
     fn admin_of_peer(&self, bridge: &Bridge) -> AdminClient<Network> {
         let network = self.bridge_handle().network().unwrap_or_default();
+        let bridge = &self.replica().read(|machine| machine.bridge_to_dial(bridge));
         admin_of_peer(network, bridge, self.replica().protocol_version(), known_members(bridge))
     }
 
@@ -322,6 +336,26 @@ impl AdminContext {
 /// Only for a forecast: a real removal has further steps.
 pub(super) fn draft_bridge_removal(name: Name) -> Draft {
     Box::new(move |machine| Ok(Command::DeleteBridge { bridge: id_of(machine, &name)? }))
+}
+
+/// Refuses an address to which a bridge might send its token in clear, although the address does not say so.
+fn check_schemes(machine: &Machine, servers: &[String], token: &str) -> Result<(), Rejection> {
+    for server in servers.iter().filter(|_| !token.is_empty()) {
+        let (encrypted, plain, address) = match parse::scheme(server) {
+            Ok((None, address)) if machine.bridges_dial_in_clear() => {
+                (Scheme::Tls, Scheme::Tcp, address)
+            }
+            Ok((Some(Scheme::Rpc), address)) => (Scheme::RpcTls, Scheme::RpcTcp, address),
+            _ => continue,
+        };
+        if !parse::is_loopback(address) {
+            let message = format!("the bridge could send its token to {server} in clear");
+            let hint =
+                format!("write {encrypted}://{address}, or {plain}://{address} to allow that");
+            return Err(Rejection::new(Code::BadRequest, message).hint(hint));
+        }
+    }
+    Ok(())
 }
 
 fn id_of(machine: &Machine, name: &Name) -> Result<BridgeId, Rejection> {

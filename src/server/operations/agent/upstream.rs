@@ -121,7 +121,7 @@ impl<N: Net> Upstream<N> {
         hello: Hello,
     ) -> Result<Connected<N::Stream>, HandshakeError> {
         let attempt = || async {
-            let (welcome, reader, writer) = greet(&self.net, addr, hello.encode()).await?;
+            let (welcome, reader, writer) = greet(&self.net, addr, &hello).await?;
             // Such a node takes admin connections, but answers only for its own status.
             let has_others = || self.servers.len() > 1 || !self.members.learned().is_empty();
             if welcome.event_bytes_max == 0 && has_others() {

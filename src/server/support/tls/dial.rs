@@ -41,7 +41,7 @@ impl PeerDialer {
         let (scheme, addr) = destination(text)?;
         let loaded = self.0.current();
         let endpoints = match (&loaded.endpoints, loaded.mode, scheme) {
-            (_, _, Some(Scheme::Quic | Scheme::Rpc | Scheme::RpcTls)) => {
+            (_, _, Some(Scheme::Quic | Scheme::Rpc | Scheme::RpcTls | Scheme::RpcTcp)) => {
                 let message = format!("cannot connect to {text}: nodes use only TCP and TLS");
                 let hint = "write the node's peer address, without a scheme";
                 return Err(TlsError::new(message, hint).into());
@@ -79,15 +79,27 @@ impl Dialer for PeerDialer {
 #[derive(Debug)]
 pub(super) struct BridgeDialer(pub NodeTls, pub Option<HttpProxy>);
 
-impl Dialer for BridgeDialer {
-    fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
+impl BridgeDialer {
+    fn connect<'a>(&'a self, addr: &'a str, has_token: bool) -> Dialing<'a> {
         let tcp = move |addr: String| async move {
             match &self.1 {
                 Some(proxy) => proxy.dial(&addr).await,
                 None => TcpNet.dial(&addr).await,
             }
         };
-        Box::pin(async move { self.0.current().bridges.connect(addr, tcp).await })
+        // A stored `rpc://` keeps its meaning. The leader takes no new one for a token beyond loopback.
+        let has_token = has_token && !matches!(destination(addr), Ok((Some(Scheme::Rpc), _)));
+        Box::pin(async move { self.0.current().bridges.connect(addr, has_token, tcp).await })
+    }
+}
+
+impl Dialer for BridgeDialer {
+    fn dial<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
+        self.connect(addr, false)
+    }
+
+    fn dial_for_token<'a>(&'a self, addr: &'a str) -> Dialing<'a> {
+        self.connect(addr, true)
     }
 }
 

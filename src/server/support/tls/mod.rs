@@ -113,8 +113,8 @@ impl NodeTls {
         Network::with_dialer(Arc::new(dial::PeerDialer(self.clone())))
     }
 
-    /// Dials other clusters: as the scheme of the address says, and in plain without one.
-    /// `rpc://` is over TLS if this node requires TLS or has a `tls_bridge_ca_file`.
+    /// Dials other clusters: as the scheme of the address says. Without one, it uses TLS if a token
+    /// goes beyond loopback. `rpc://` is over TLS if this node requires TLS or has a `tls_bridge_ca_file`.
     pub(crate) fn bridge_network(&self, proxy: Option<HttpProxy>) -> Network {
         Network::with_dialer(Arc::new(dial::BridgeDialer(self.clone(), proxy)))
     }

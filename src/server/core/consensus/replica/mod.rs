@@ -126,7 +126,7 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.token.get()
     }
 
-    /// Replaces the cluster token for all later connections. Open connections stay.
+    /// Replaces the cluster token for all later connections.
     pub(crate) fn set_token(&self, token: impl Into<String>) {
         self.0.token.set(token.into());
     }

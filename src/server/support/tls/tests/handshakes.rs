@@ -72,7 +72,7 @@ async fn clients_are_served_or_told_why_not() {
         ("another CA", &other.client(), "", &required, unknown, distrusted),
         ("a CA of the same name", &namesake.client(), "", &required, unknown, distrusted),
         ("host name", &ours, "", &named, misnamed, "host name"),
-        ("TLS to plain", &ours, "", &off, "does not speak TLS|no certificate|drop tls://", ""),
+        ("TLS to plain", &ours, "", &off, "does not speak TLS|no certificate|with tcp://", ""),
         ("plain to TLS", &system, "", &required, "", "takes only TLS|tls://HOST"),
     ] {
         let call = call(network, &format!("{scheme}127.0.0.1:PORT"), node, Port::Client).await;
