@@ -157,7 +157,7 @@ async fn a_restore_needs_consent_to_lose_a_whole_history_and_can_keep_it() {
             said = both(&output);
             assert!(output.status.success() && said.contains("its next sequence is"), "{said}");
             assert_eq!(said.contains(WARNING), flag == "--yes", "{said}");
-            assert!(said.contains(&format!("retention={seconds}s --yes")), "{said}");
+            assert!(said.contains(&format!("retention={seconds}s")), "{said}");
         }
     }
 
@@ -176,7 +176,7 @@ async fn a_restore_needs_consent_to_lose_a_whole_history_and_can_keep_it() {
     assert_eq!(run(&keeping, "events ls orders").await.last().unwrap()["seq"], seq);
 
     for advice in said.split("undo that with `aqueduct ").skip(1) {
-        run(&keeping, advice.split_once('`').unwrap().0).await;
+        run(&keeping, &format!("{} --yes", advice.split_once('`').unwrap().0)).await;
     }
     until(&keeping, "channel show orders", json!({"retained": 0})).await;
     assert_eq!(run(&keeping, "qos get orders").await[0]["qos"], settings);
