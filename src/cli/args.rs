@@ -368,7 +368,7 @@ pub struct NodeOverrides {
     /// Allow non-loopback addresses without tokens. Anyone who can connect is then trusted.
     #[arg(long)]
     pub insecure_bind: bool,
-    /// Highest protocol version to use; pin it during an upgrade so that you can roll back
+    /// Highest protocol version to use; a lower one than the newest holds back `cluster finish-upgrade`
     /// [default: the newest].
     #[arg(long, value_name = "VERSION")]
     pub protocol_version_max: Option<u16>,
@@ -424,6 +424,12 @@ pub enum ClusterAction {
         /// Only list them.
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Begin the newest protocol and its defaults; the cluster can then not go back to an earlier release
+    FinishUpgrade {
         /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,

@@ -74,6 +74,7 @@ table! {
     channel_rm "channel rm CHANNEL" "deletes all its events";
     channel_show "channel show CHANNEL";
     cluster "cluster";
+    cluster_finish_upgrade "cluster finish-upgrade";
     cluster_release "cluster release";
     cluster_remove "cluster remove ID";
     cluster_set_time "cluster set-time";

@@ -10,6 +10,8 @@ pub const HOLD: Feature = Feature::new(19);
 /// The ids of a stream's messages name the cluster and the channel. A reader may resume at any node, so
 /// all nodes must read them.
 pub const STREAM_IDS: Feature = Feature::new(19);
+/// The admin operation `finish_upgrade`.
+pub const FINISH_UPGRADE: Feature = Feature::new(19);
 
 /// Something that only peers of a later protocol version have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

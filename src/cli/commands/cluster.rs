@@ -1,4 +1,4 @@
-//! `cluster`: lists and removes members, transfers leadership, and sets the time.
+//! `cluster`: lists and removes members, transfers leadership, sets the time, and finishes an upgrade.
 
 use serde::Serialize;
 
@@ -8,7 +8,10 @@ use crate::client::AdminError;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{confirm, connect, output};
 use crate::types::{NodeId, advice};
-use crate::wire::admin::{Answer, MemberEntry, Members, TimeChange, Transferred};
+use crate::wire::PROTOCOL_VERSION;
+use crate::wire::admin::{
+    Answer, MemberEntry, Members, TimeChange, Transferred, UnfinishedUpgrade,
+};
 
 const INIT: &str = concat!(
     "To create a cluster, start its first node with ",
@@ -34,6 +37,7 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
             let answer = connect::admin(common)?.cluster().await?;
             output::result(common.output, &answer, members);
         }
+        ClusterAction::FinishUpgrade { yes } => finish_upgrade(common, *yes).await?,
         ClusterAction::SetTime { yes } => set_time(common, *yes).await?,
         ClusterAction::Release { dry_run, yes } => release::run(common, *dry_run, *yes).await?,
         ClusterAction::Leave => {
@@ -61,6 +65,31 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Asks on a terminal, and begins the newest protocol.
+async fn finish_upgrade(common: &Common, yes: bool) -> Result<(), Failure> {
+    let admin = connect::admin(common)?;
+    let list = admin.nodes().await?.value;
+    let members = || list.nodes.iter().map(|node| &node.report);
+    // A node of the release before reports no unfinished upgrade. Neither it nor one that is held back gets
+    // the request, so the leader could not name them.
+    let has_older = members().any(|node| (1..PROTOCOL_VERSION).contains(&node.protocol));
+    if list.unfinished_upgrade.is_some() || has_older {
+        UnfinishedUpgrade::check_members(members())?;
+        if confirm::is_wanted(yes) {
+            let question =
+                "Finish the upgrade? The cluster can then not go back to an earlier release.";
+            confirm::ask(question, "the upgrade was not finished").await?;
+        }
+    }
+    let answer = admin.finish_upgrade().await?;
+    output::result(common.output, &answer, |answer| {
+        let is_repeat = answer.value.previous_protocol == answer.value.protocol;
+        let state = if is_repeat { "was finished already" } else { "is finished" };
+        format!("the upgrade {state}: the cluster uses protocol {}", answer.value.protocol)
+    });
+    Ok(())
 }
 
 /// Says what setting the time will change, asks on a terminal, and sets it.

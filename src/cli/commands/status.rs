@@ -70,8 +70,9 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let hosts = answer.value.host_warnings.iter().map(|host| warning(&host.message, &host.hint));
     let hosts: String = hosts.collect();
     let differences = answer.value.differences.iter();
+    let upgrade = answer.value.unfinished_upgrade.iter().map(|it| warning(&it.message, &it.hint));
     let differences: String =
-        differences.map(|difference| warning(&difference.message, &difference.hint)).collect();
+        differences.map(|it| warning(&it.message, &it.hint)).chain(upgrade).collect();
     let held = if answer.value.held { hold() } else { String::new() };
     let disks = largest_channel(status).unwrap_or_default();
     let proxies = filling_channels(status) + &troubled_proxies(&answer.value);

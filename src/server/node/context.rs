@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU16;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -25,7 +26,7 @@ use crate::support::env::{Runtime, TokioRuntime, Watch, WatchSender, watch};
 use crate::support::log::warn;
 use crate::transport::Listener;
 use crate::types::{Rejection, limits};
-use crate::wire::Service;
+use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Service};
 
 /// File descriptors reserved for the data directory.
 const STORAGE_FILES: u64 = 512;
@@ -56,6 +57,9 @@ pub struct NodeContext {
     pub stopping: Watch<bool>,
     /// Whether the node has run before in this process.
     pub restarted: bool,
+    /// The newest protocol version that all nodes of `initial_cluster` speak. It is the oldest one until
+    /// they have all answered.
+    pub founders_version: AtomicU16,
 }
 
 /// The accept loops of a node, not started yet.
@@ -88,6 +92,8 @@ impl NodeContext {
         let mut ports = Ports::new(credentials, connections_max);
         ports.descriptors = shared_descriptors(connections_max);
         ports.adapters = sockets::adapters(&settings)?;
+        let is_alone = settings.founders().len() <= 1;
+        let founders_version = if is_alone { PROTOCOL_VERSION } else { PROTOCOL_VERSION_MIN };
         Ok(NodeContext {
             settings: Settings { initial_cluster: settings.founders(), ..settings.advertised() },
             addresses,
@@ -97,6 +103,7 @@ impl NodeContext {
             connections_max,
             stopping,
             restarted: false,
+            founders_version: founders_version.into(),
         })
     }
 

@@ -8,6 +8,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -153,6 +154,7 @@ impl RunningNode {
             timing: tuning.timing(),
             erase_within: tuning.erase_within,
             event_records_max: tuning.event_records_max,
+            founders_version: context.founders_version.load(Ordering::Relaxed),
             snapshot_bytes_per_s: tuning.snapshot_bytes_per_s.0,
             scrub: consensus::Pace { bytes_per_s: tuning.scrub_bytes_per_s.0, ..defaults.scrub },
             snapshot_log_bytes: config.snapshot_log_bytes.0,

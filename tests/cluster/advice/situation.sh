@@ -86,6 +86,7 @@ bridge_set) bridge; OPTIONS="--rate 100" ;;
 bridge_set_token) bridge; aqueduct clusters add "$MEMBER" --publish "$CHANNEL" --servers "$OTHER" -o jsonl | field token >"$FILE" ;;
 bridge_*) bridge ;;
 channel_create) CHANNEL=$id-new ;;
+cluster_finish_upgrade) ;;
 cluster_remove) two_nodes; ID=2 ;;
 cluster_transfer) two_nodes ;;
 clusters_add) ;;

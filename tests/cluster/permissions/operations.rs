@@ -200,6 +200,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("NodeConnections", none(), MONITOR),
         ("Remove", json!({"node": 99}), OPERATE),
         ("Transfer", json!({"to": 99}), OPERATE),
+        ("FinishUpgrade", none(), OPERATE),
         ("SetTime", json!({"dry_run": true}), OPERATE),
         ("SetQuota", json!({"name": "extra", "spec": {"channels": ["missing"]}}), OPERATE),
         ("RemoveQuota", json!({"name": "missing"}), OPERATE),

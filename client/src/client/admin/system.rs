@@ -42,6 +42,7 @@ impl<N: Net> AdminClient<N> {
             stretched_timing: nodes.stretched_timing,
             cluster_name: nodes.cluster_name,
             differences: nodes.differences,
+            unfinished_upgrade: nodes.unfinished_upgrade,
             bridge_details,
             host_warnings,
             stalled_schedules,

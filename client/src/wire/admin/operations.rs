@@ -1035,4 +1035,13 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
         outcome: Some(Changed(answer.value.released)), draft: None,
         handler: call.changed(admin.release_cluster(dry_run).await)
     }
+
+    /// Begins the newest protocol, once every member answers that it speaks it. After that, the cluster cannot go
+    /// back to an earlier release. Repeating it succeeds.
+    pub fn finish_upgrade() -> Answer<UpgradeFinished> = FinishUpgrade {
+        kind: Idempotent, on: Leader, since: Some(($crate::wire::features::FINISH_UPGRADE, "finishing an upgrade")),
+        needs: Operator, record: performed(Other("protocol"), "changed", None, &"protocol"),
+        outcome: Some(Protocol(&answer.value)), draft: None,
+        handler: call.changed(admin.finish_upgrade().await)
+    }
 }}}

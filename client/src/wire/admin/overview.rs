@@ -311,6 +311,9 @@ pub struct NodeList {
     /// The indexes of keys that those nodes are building.
     #[serde(default)]
     pub key_index_builds: Vec<super::KeyIndexBuild>,
+    /// Set while the cluster keeps to the protocol of the release before.
+    #[serde(default)]
+    pub unfinished_upgrade: Option<super::UnfinishedUpgrade>,
 }
 
 impl NodeList {
@@ -331,6 +334,7 @@ impl NodeList {
             cluster_name: None,
             differences: Vec::new(),
             key_index_builds: Vec::new(),
+            unfinished_upgrade: None,
         }
     }
 }

@@ -36,6 +36,9 @@ pub struct StatusReport {
     /// The states and settings that differ between the nodes that answered.
     #[serde(default)]
     pub differences: Vec<super::NodeDifference>,
+    /// Set while the cluster keeps to the protocol of the release before.
+    #[serde(default)]
+    pub unfinished_upgrade: Option<super::UnfinishedUpgrade>,
     /// What `bridges` lacks, by the name of the bridge. Empty in a stale answer.
     #[serde(default)]
     pub bridge_details: std::collections::BTreeMap<Name, super::BridgeDetails>,

@@ -9,7 +9,7 @@ use crate::core::system::limits::RECORD_BYTES_MAX;
 use crate::types::{Code, ExpectedLoss};
 use crate::wire::admin::{
     AdminServiceResponse as Response, Answer, JobStage, JobsCancelled, SubjectCancelled,
-    TimeChange, Transferred,
+    TimeChange, Transferred, UpgradeFinished,
 };
 
 /// The most losses in one record.
@@ -46,6 +46,7 @@ enum Outcome<'a> {
     Jobs(&'a JobsCancelled),
     Subject(&'a SubjectCancelled),
     Time(&'a TimeChange),
+    Protocol(&'a UpgradeFinished),
     Leader(&'a Answer<Transferred>),
 }
 
@@ -113,6 +114,11 @@ impl Record {
                 self.old = json!({ "time_ms": change.before_ms });
                 self.new = json!({ "time_ms": change.after_ms });
                 return change.changed;
+            }
+            Some(Outcome::Protocol(finished)) => {
+                self.old = json!({ "protocol": finished.previous_protocol });
+                self.new = json!({ "protocol": finished.protocol });
+                return self.old != self.new;
             }
             Some(Outcome::Leader(answer)) => {
                 self.old = json!({ "node": answer.answered_by });

@@ -63,6 +63,7 @@ pub(crate) use election::participation::Participation;
 pub(crate) use election::preparation::Prepare;
 pub(crate) use election::timeouts::Cause;
 pub use error::{MembershipError, ProposeError, StartError};
+pub(crate) use level::BEGIN_NEWEST;
 #[cfg(test)]
 pub(crate) use level::tenure_commands;
 pub use member::{Leadership, Member, MemberInfo, ReplicaStatus, Role, SnapshotCounts};

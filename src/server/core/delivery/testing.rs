@@ -74,7 +74,8 @@ impl FakeCluster {
 
     /// Begins and serves another tenure.
     pub fn begin_tenure(&self) {
-        self.apply_entry(crate::core::consensus::tenure_commands(NodeId(1)));
+        let founders = Some(crate::wire::PROTOCOL_VERSION);
+        self.apply_entry(crate::core::consensus::tenure_commands(NodeId(1), founders));
         let tenure = self.0.machines.lock().machine.tenure();
         self.0.tenure.set(Some(tenure));
     }

@@ -13,12 +13,13 @@ mod decision;
 mod probe;
 pub mod second_cluster;
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
 use self::decision::{RECOVER, Step, decide};
-use self::probe::{EmptyRouter, Founding};
+use self::probe::{EmptyRouter, Founding, probe_with_version};
 pub use self::probe::{Peer, probe_all};
 use super::config::{Settings, is_loopback};
 use super::context::NodeContext;
@@ -156,10 +157,11 @@ async fn found_or_join(
 ) -> Result<Attempt, NodeError> {
     let listed = &founding.initial_cluster;
     let others = listed.iter().filter(|addr| **addr != member.peer_addr).cloned();
-    let peers = probe_all(context, others.collect()).await;
+    let (peers, version) = probe_with_version(context, others.collect()).await;
     let (cluster, through) = match decide(&member.peer_addr, listed, &peers) {
         Step::Wait(why) => return Ok(Attempt::Wait(why)),
         Step::Found => {
+            context.founders_version.store(version, Ordering::Relaxed);
             return Ok(match founding.objection() {
                 Some(why) => Attempt::Wait(format!("this node {why}")),
                 None => Attempt::Admitted(found(context)),

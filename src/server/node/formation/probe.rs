@@ -58,16 +58,26 @@ impl Peer {
 
 /// Probes all these addresses at once. The results are in their order.
 pub async fn probe_all(context: &NodeContext, addresses: Vec<String>) -> Vec<(String, Peer)> {
+    probe_with_version(context, addresses).await.0
+}
+
+/// The same, and the newest protocol version that all those speak which have welcomed the probe.
+pub async fn probe_with_version(
+    context: &NodeContext,
+    addresses: Vec<String>,
+) -> (Vec<(String, Peer)>, u16) {
     let probes = addresses.into_iter().map(|addr| async move {
         let late = |_| Err(cause_of_silence(&addr, format!("no answer within {PROBE_MAX:?}")));
         let answer = tokio::time::timeout(PROBE_MAX, probe(context, &addr)).await;
-        let peer = answer.unwrap_or_else(late).unwrap_or_else(Peer::Silent);
-        (addr, peer)
+        let (peer, version) =
+            answer.unwrap_or_else(late).unwrap_or_else(|why| (Peer::Silent(why), None));
+        ((addr, peer), version)
     });
-    join_all(probes).await
+    let (peers, versions): (Vec<_>, Vec<_>) = join_all(probes).await.into_iter().unzip();
+    (peers, versions.into_iter().flatten().fold(PROTOCOL_VERSION, u16::min))
 }
 
-async fn probe(context: &NodeContext, addr: &str) -> Result<Peer, String> {
+async fn probe(context: &NodeContext, addr: &str) -> Result<(Peer, Option<u16>), String> {
     let credentials = &context.ports.credentials;
     let hello = Hello {
         version_max: PROTOCOL_VERSION,
@@ -78,12 +88,14 @@ async fn probe(context: &NodeContext, addr: &str) -> Result<Peer, String> {
     let answer = exchange(stream, hello.encode().into(), limits::HANDSHAKE_BYTES_MAX).await;
     let (frame, ..) = answer.map_err(|error| error.to_string())?;
     match Greeting::decode(frame.kind, frame.body).map_err(|error| error.to_string())? {
-        Greeting::Welcome(Welcome { cluster: NO_CLUSTER, .. }) => Ok(Peer::Empty(None)),
-        Greeting::Welcome(Welcome { cluster, node, leader, .. }) => {
-            Ok(Peer::Member { cluster, node, leads: leader })
+        Greeting::Welcome(Welcome { cluster: NO_CLUSTER, version, .. }) => {
+            Ok((Peer::Empty(None), Some(version)))
+        }
+        Greeting::Welcome(Welcome { cluster, node, leader, version, .. }) => {
+            Ok((Peer::Member { cluster, node, leads: leader }, Some(version)))
         }
         Greeting::Refused(refusal) if refusal.code == Code::MembershipRefused => {
-            Ok(Peer::Empty(Some(refusal.message)))
+            Ok((Peer::Empty(Some(refusal.message)), None))
         }
         Greeting::Refused(refusal) => Err(refusal.message),
     }

@@ -76,6 +76,7 @@ mod subjects;
 mod system;
 mod time;
 mod unavailable;
+mod upgrade;
 mod users;
 mod webhooks;
 

@@ -25,7 +25,7 @@ use crate::types::{ChannelId, Name, Outcome, limits};
 use crate::wire::admin::{
     AdminServiceClient, ChannelCounts, ChannelOrder, ChannelSummary, ChannelTotals, ComparedValues,
     FailingWebhook, NodeEntry, NodeList, OVERVIEW_CHANNELS_MAX, OVERVIEW_WEBHOOKS_MAX, Overview,
-    OverviewQuery, StretchedTiming,
+    OverviewQuery, StretchedTiming, UnfinishedUpgrade,
 };
 
 impl AdminContext {
@@ -155,6 +155,12 @@ impl AdminContext {
         list.key_index_builds = key_index_builds;
         list.cluster_name = self.local().cluster_name();
         list.differences = differences::find(&compared);
+        // A node that has applied no tenure yet does not know the cluster's protocol.
+        if self.replica().read(|machine| machine.tenure().0 > 0) {
+            let members = list.nodes.iter().map(|node| &node.report);
+            list.unfinished_upgrade =
+                UnfinishedUpgrade::of(self.replica().cluster_protocol(), members);
+        }
         list
     }
 

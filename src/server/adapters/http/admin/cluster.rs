@@ -13,6 +13,7 @@ use crate::types::{Code, NodeId, parse};
 use crate::wire::admin::{
     Answer, Audit, ClusterInfo, ClusterRelease, Members, NodeReport, StatusReport, TimeChange,
     Transferred,
+    UpgradeFinished,
 };
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -27,6 +28,7 @@ pub fn routes() -> OpenApiRouter<Api> {
         .routes(routes!(transfer_leadership))
         .routes(routes!(set_time))
         .routes(routes!(release_cluster))
+        .routes(routes!(finish_upgrade))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -113,6 +115,13 @@ struct TransferRequest {
     responses((status = 200, description = "The new leader.", body = Answer<Transferred>)))]
 async fn transfer_leadership(caller: Caller, Json(body): Json<TransferRequest>) -> Reply {
     ok(&caller.admin().transfer(body.to).await?)
+}
+
+/// Begin the newest protocol, after which the cluster cannot go back to an earlier release
+#[utoipa::path(post, path = "/v1/cluster/finish-upgrade", tag = "cluster",
+    responses((status = 200, description = "The cluster's protocol before and after.", body = Answer<UpgradeFinished>)))]
+async fn finish_upgrade(caller: Caller, _: NoOptions) -> Reply {
+    ok(&caller.admin().finish_upgrade().await?)
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -11,7 +11,7 @@ use crate::wire::admin::AdminServiceRequest;
 /// Each admin operation, and the id of a route that makes it.
 const ROUTED: &str = "Status get_status, NodeStatus get_node, Audit audit, Cluster list_members, \
     ClusterInfo get_cluster, Remove remove_member, Leave leave, Transfer transfer_leadership, \
-    Overview get_overview, Nodes list_nodes, SetTime set_time, \
+    Overview get_overview, Nodes list_nodes, SetTime set_time, FinishUpgrade finish_upgrade, \
     ReleaseCluster release_cluster, \
     Channels list_channels, Channel get_channel, CreateChannel create_channel, \
     RemoveChannel remove_channel, OfferedTypes list_types, Explain explain, \

@@ -1,5 +1,6 @@
 //! Begins a new leader's tenure. [`TenureStart`] decides on the steps, and this carries them out.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -16,6 +17,7 @@ use crate::core::consensus::propose::clock::LogClock;
 use crate::core::consensus::propose::proposer::{EntryOutcome, EntryWriter};
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::raft::instance::{Raft, RaftWriter};
+use crate::core::consensus::shared_state::SharedState;
 use crate::core::machine::{Batch, Reply};
 use crate::types::{NodeId, Tenure, Timestamp};
 
@@ -32,6 +34,9 @@ pub(crate) struct NewLeader<E: RaftRuntime> {
     pub links: Links<E>,
     pub timeouts: Timeouts,
     pub clock: LogClock<E>,
+    pub(in crate::core::consensus) shared: Arc<SharedState>,
+    /// The newest protocol version that all founders of a new cluster speak.
+    pub founders_version: u16,
     pub env: E,
 }
 
@@ -91,8 +96,19 @@ impl<E: RaftRuntime> NewLeader<E> {
         Event::AnswersEnded { voters: membership.voter_ids().count() }
     }
 
+    /// Whether the log has no tenure yet, so that this one is the first of a new cluster.
+    async fn is_first(&self) -> bool {
+        let has_none = || self.shared.read().tenure() == Tenure(0);
+        if has_none() {
+            self.await_log().await;
+        }
+        has_none()
+    }
+
     async fn propose(&self, stamp: Timestamp) -> Option<Tenure> {
-        let batch = Batch { tenure: Tenure(0), stamp, commands: tenure_commands(self.me) };
+        let founders = self.is_first().await.then_some(self.founders_version);
+        let batch =
+            Batch { tenure: Tenure(0), stamp, commands: tenure_commands(self.me, founders) };
         let (tell, told) = oneshot::channel();
         let writer = RaftWriter(self.raft.clone(), self.timeouts.clone());
         writer.write(batch.encode(), move |outcome| drop(tell.send(outcome))).await;

@@ -161,7 +161,10 @@ impl<E: RaftRuntime> Replica<E> {
     /// returns. A command that a member cannot read is rejected, and does not enter the log.
     pub fn enqueue(&self, source: u64, command: Command, done: Done) {
         let members = || self.membership().nodes().map(|(id, _)| NodeId(*id)).collect();
-        if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members) {
+        if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members)
+            // `protocol_version_max` holds nothing back once the log has reached a level.
+            && command.since() > self.cluster_protocol()
+        {
             return done(Ok(Reply::Rejected(rejection)));
         }
         // A seal writes little and frees memory, so it does not wait for disk space.
@@ -228,6 +231,11 @@ impl<E: RaftRuntime> Replica<E> {
         let membership = self.membership();
         let members = membership.nodes().map(|(id, _)| NodeId(*id));
         self.0.versions.check((self.me(), members), since, feature)
+    }
+
+    /// Records the newest protocol version that a member has just reported.
+    pub(crate) fn note_version(&self, member: NodeId, newest: u16) {
+        self.0.versions.note(member, newest);
     }
 
     /// The cluster's id.
@@ -492,7 +500,7 @@ impl<E: RaftRuntime> Replica<E> {
         self.0.shared.last_node()
     }
 
-    pub(super) async fn membership_lock(&self) -> OwnedMutexGuard<()> {
+    pub(crate) async fn membership_lock(&self) -> OwnedMutexGuard<()> {
         self.0.changing.clone().lock_owned().await
     }
 }

@@ -7,6 +7,7 @@ use crate::core::consensus::member::Member;
 use crate::core::consensus::payload::scrub::Pace;
 use crate::core::consensus::raft::config::Timing;
 use crate::types::limits;
+use crate::wire::PROTOCOL_VERSION;
 use aqueduct_client::unstable::debug_without_token;
 
 /// The settings of a replica.
@@ -31,6 +32,8 @@ pub struct Options {
     pub erase_within: Duration,
     /// The records of events that stay in memory before the leader seals the oldest.
     pub event_records_max: u64,
+    /// If this node founds a cluster, the newest protocol version that the other founders speak.
+    pub founders_version: u16,
 }
 
 debug_without_token!(Options {
@@ -42,7 +45,8 @@ debug_without_token!(Options {
     space,
     snapshot_bytes_per_s,
     erase_within,
-    event_records_max
+    event_records_max,
+    founders_version
 });
 
 impl Options {
@@ -62,6 +66,7 @@ impl Options {
             snapshot_bytes_per_s: limits::SNAPSHOT_BYTES_PER_S,
             erase_within: Duration::ZERO,
             event_records_max: limits::EVENT_RECORDS_MAX,
+            founders_version: PROTOCOL_VERSION,
         }
     }
 }

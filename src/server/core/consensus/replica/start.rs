@@ -129,7 +129,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
     replica.run_until_stopped(replica.keys().follow());
     replica.run_until_stopped(replica.keys().compact());
     replica.stop_when_log_fails();
-    replica.spawn_leadership_monitor(set_leadership);
+    replica.spawn_leadership_monitor(set_leadership, options.founders_version);
     Ok(replica)
 }
 

@@ -92,13 +92,19 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// The monitor runs for as long as openraft does, and the replica stops with it.
-    pub(super) fn spawn_leadership_monitor(&self, publisher: WatchSender<Leadership>) {
+    pub(super) fn spawn_leadership_monitor(
+        &self,
+        publisher: WatchSender<Leadership>,
+        founders_version: u16,
+    ) {
         let new_leader = NewLeader {
             me: self.me(),
             raft: self.0.raft.clone(),
             links: self.0.links.clone(),
             timeouts: self.0.timeouts.clone(),
             clock: self.0.clock.clone(),
+            shared: self.0.shared.clone(),
+            founders_version: founders_version.min(self.protocol_version()),
             env: self.0.env.clone(),
         };
         let monitor = LeadershipMonitor {
