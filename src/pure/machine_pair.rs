@@ -7,7 +7,7 @@ use crate::leases::{JobRecords, LeaseTable};
 use crate::machine::{Channel, ContentFilter, Machine, Proxy, RecordedOutcome, Slot, is_of_bridge};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, Outcome, ProxyId,
+    ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, Order, Outcome, ProxyId,
     Scheduling, Seq, SeqRange, SeqRanges, Side, Timestamp, TypeId,
 };
 
@@ -274,7 +274,8 @@ impl StateView for MachinePair<'_> {
     }
 
     fn on_filter_error(&self, channel: ChannelId) -> OnFilterError {
-        let resolve = |channel: &Channel| OnFilterError::resolve(&[channel.qos()]);
+        let resolve =
+            |channel: &Channel| OnFilterError::resolve(&[channel.qos(), &channel.defaults()]);
         self.channel(channel).map(resolve).unwrap_or_default()
     }
 
@@ -292,12 +293,20 @@ impl StateView for MachinePair<'_> {
     }
 
     fn proxy(&self, proxy: ProxyId) -> Option<ProxyView> {
-        let proxy = self.of_proxy(proxy).proxy(proxy)?;
+        let machine = self.of_proxy(proxy);
+        let proxy = machine.proxy(proxy)?;
         let held = Some(proxy).filter(|proxy| proxy.service().exclusive);
+        let mut service = *proxy.service();
+        // Without priorities both orders are the same, and that by sequence costs less.
+        if service.order == Order::Priority
+            && !machine.channel(proxy.channel()).is_some_and(Channel::has_priorities)
+        {
+            service.order = Order::Fifo;
+        }
         Some(ProxyView {
             channel: proxy.channel(),
             revision: proxy.revision(),
-            service: *proxy.service(),
+            service,
             is_suspended: proxy.is_delivery_suspended(),
             has_webhook: self.replicated.webhook(proxy.id()).is_some(),
             selects_by_type: proxy.has_patterns() && proxy.content_filter().is_none(),

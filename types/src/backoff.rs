@@ -53,6 +53,10 @@ impl RedeliveryDelays {
     /// Redeliver immediately.
     pub const NONE: RedeliveryDelays = RedeliveryDelays(1);
 
+    /// The empty list of a proxy that sets no delays. It is no value of the property.
+    #[doc(hidden)]
+    pub const UNSET: RedeliveryDelays = RedeliveryDelays(0);
+
     /// Unpacks a property value. Returns `None` if `number` is not a valid list.
     pub fn of_number(number: i64) -> Option<RedeliveryDelays> {
         let backoff = RedeliveryDelays(number);
@@ -82,7 +86,7 @@ impl RedeliveryDelays {
     /// `random` then varies it by a fifth, and 0 gives the shortest.
     #[doc(hidden)]
     pub fn doubling(self, failures: u32, max_ms: u64, random: u64) -> u64 {
-        let listed = if self == Self::NONE { 0 } else { self.steps().count() as u32 };
+        let listed = self.steps().count() as u32;
         let last = self.after(failures);
         if failures <= listed {
             return last;
@@ -176,7 +180,7 @@ mod tests {
     fn delays_double_after_the_list_and_stay_within_the_limit() {
         for (text, max_ms, shortest) in [
             ("0", 0, [0, 0, 0, 0]),
-            ("0", 60_000, [1000, 2000, 4000, 48_000]),
+            ("0", 60_000, [0, 1000, 2000, 48_000]),
             ("100/5s", 0, [100, 5000, 5000, 5000]),
             ("100/5s", 60_000, [100, 5000, 10_000, 48_000]),
             ("7d", 1000, [604_800_000; 4]),
@@ -184,7 +188,9 @@ mod tests {
             let delays: RedeliveryDelays = text.parse().unwrap();
             assert_eq!([1, 2, 3, u32::MAX].map(|n| delays.doubling(n, max_ms, 0)), shortest);
         }
-        let at_limit = (0..1000).map(|random| RedeliveryDelays::NONE.doubling(9, 2000, random));
+        let unset = [1, 2, 3].map(|n| RedeliveryDelays::UNSET.doubling(n, 60_000, 0));
+        assert_eq!(unset, [1000, 2000, 4000]);
+        let at_limit = (0..1000).map(|random| RedeliveryDelays::UNSET.doubling(9, 2000, random));
         assert_eq!(at_limit.max(), Some(2000));
     }
 }

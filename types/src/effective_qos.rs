@@ -97,20 +97,36 @@ pub struct ProxyQos {
     pub inactivity_ms: u64,
 }
 
+/// The plainest service: by sequence, with no limit on attempts and no pause between them.
 impl Default for ProxyQos {
     fn default() -> ProxyQos {
-        ProxyQos::new(&Qos::default(), &Qos::default(), &Qos::default())
+        let unset = Qos::default();
+        let usual = ProxyQos::new(&unset, &unset, &unset);
+        ProxyQos { order: Order::Fifo, max_deliveries: 0, delay_max_ms: 0, ..usual }
     }
 }
 
 impl ProxyQos {
     /// Resolves the properties set on a proxy, its admin and its channel.
     pub fn new(proxy: &Qos, admin: &Qos, channel: &Qos) -> ProxyQos {
-        let value = |key: QosKey| key.resolve(&[proxy, admin, channel]);
+        ProxyQos::with_defaults(proxy, admin, channel, &Qos::default())
+    }
+
+    /// The same for a proxy whose `defaults` differ from the usual ones.
+    #[doc(hidden)]
+    pub fn with_defaults(proxy: &Qos, admin: &Qos, channel: &Qos, defaults: &Qos) -> ProxyQos {
+        let levels = [proxy, admin, channel, defaults];
+        let value = |key: QosKey| key.resolve(&levels);
         let order = match value(QosKey::ORDER_POLICY) {
+            0 if value(QosKey::ORDER_BY_KEY) == 0 => Order::Priority,
             2 => Order::Priority,
             3 => Order::Deadline,
             _ => Order::Fifo,
+        };
+        let backoff = match QosKey::REDELIVERY_DELAY.set_at(&levels) {
+            Some(number) => RedeliveryDelays::of_number(number).unwrap_or(RedeliveryDelays::NONE),
+            None if value(QosKey::REDELIVERY_DELAY_MAX) == 0 => RedeliveryDelays::NONE,
+            None => RedeliveryDelays::UNSET,
         };
         let timeout = QosKey::TIMEOUT.resolve(&[proxy, admin]);
         ProxyQos {
@@ -129,8 +145,7 @@ impl ProxyQos {
             urgency: value(QosKey::SCHEDULING_PRIORITY) as i16,
             rate: value(QosKey::RATE_LIMIT).unsigned_abs(),
             rate_period_ms: value(QosKey::RATE_LIMIT_PERIOD).unsigned_abs(),
-            backoff: RedeliveryDelays::of_number(value(QosKey::REDELIVERY_DELAY))
-                .unwrap_or(RedeliveryDelays::NONE),
+            backoff,
             delay_max_ms: value(QosKey::REDELIVERY_DELAY_MAX).unsigned_abs(),
             ack_wait_ms: value(QosKey::ACK_WAIT).unsigned_abs(),
             max_deliveries: value(QosKey::MAX_DELIVERIES).unsigned_abs() as u32,
@@ -261,7 +276,13 @@ impl ChannelQos {
 
     /// Resolves the properties set on a channel.
     pub fn new(channel: &Qos) -> ChannelQos {
-        let value = |key: QosKey| key.resolve(&[channel]);
+        ChannelQos::with_defaults(channel, &Qos::default())
+    }
+
+    /// The same for a channel whose `defaults` differ from the usual ones.
+    #[doc(hidden)]
+    pub fn with_defaults(channel: &Qos, defaults: &Qos) -> ChannelQos {
+        let value = |key: QosKey| key.resolve(&[channel, defaults]);
         let best_effort = value(QosKey::EVENT_RELIABILITY) == 1;
         let bytes_max = if best_effort { limits::BEST_EFFORT_BYTES_MAX } else { u64::MAX };
         ChannelQos {

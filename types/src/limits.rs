@@ -5,7 +5,7 @@
 //! The source groups the constants by whom they concern:
 //!
 //! - Every client: [`NAME_BYTES_MAX`], [`EVENT_BYTES_MAX`] and other sizes.
-//! - Publishers: [`LANE_IN_FLIGHT_MAX`], [`LANE_IDLE_MS`], [`DEDUP_KEYS_MAX`] and other lane
+//! - Publishers: [`LANE_IN_FLIGHT_MAX`], [`LANE_IDLE_MS`], [`DEDUP_KEYS_CEILING`] and other lane
 //!   limits.
 //! - Consumers: [`CREDIT_EVENTS_MAX`], [`ACK_WAIT_MS`], [`NACK_DELAY_MS_MAX`] and other delivery
 //!   limits.
@@ -75,10 +75,10 @@ pub const LANE_RUNS_MAX: usize = 256;
 pub const LANE_IDLE_MS: u64 = 24 * 3600 * 1000;
 /// At [`LANES_MAX`], unnamed lanes that have been unused for this time are evicted to make room.
 pub const LANE_SPARE_MS: u64 = 3600 * 1000;
-/// The default of `dedup_ids`: dedup keys remembered per channel. Beyond it the oldest are
-/// forgotten, even within `dedup_window`, and a later repeat of one is a new event.
+/// The `dedup_ids` of `@system`, and its default until the upgrade from 0.6.0 is finished.
 pub const DEDUP_KEYS_MAX: usize = 10_000;
-/// The highest `dedup_ids` that a channel can have.
+/// The default and highest `dedup_ids`: dedup keys remembered per channel. Beyond it the oldest are
+/// forgotten, even within `dedup_window`, and a later repeat of one is a new event.
 pub const DEDUP_KEYS_CEILING: usize = 1_000_000;
 
 // Consumers

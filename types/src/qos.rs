@@ -283,13 +283,15 @@ mod tests {
     fn the_narrowest_level_that_says_something_counts() {
         let mut levels = [Qos::default(), Qos::default(), Qos::default()];
         let order = |[proxy, admin, channel]: &[Qos; 3]| ProxyQos::new(proxy, admin, channel).order;
-        assert_eq!(order(&levels), Order::Fifo);
-        levels[2].set(QosKey::ORDER_POLICY, Some(2));
         assert_eq!(order(&levels), Order::Priority);
+        levels[2].set(QosKey::ORDER_POLICY, Some(1));
+        assert_eq!(order(&levels), Order::Fifo);
         levels[0].set(QosKey::ORDER_POLICY, Some(3));
         assert_eq!(order(&levels), Order::Deadline);
         levels[0].set(QosKey::ORDER_POLICY, None);
         levels[1].set(QosKey::ORDER_POLICY, Some(0));
+        assert_eq!(order(&levels), Order::Priority);
+        levels[0].set(QosKey::ORDER_BY_KEY, Some(1));
         assert_eq!(order(&levels), Order::Fifo);
     }
 

@@ -126,10 +126,16 @@ fn types(answer: &Answer<OfferedTypes>) -> String {
     table.to_string()
 }
 
-/// The limits of the history, without those that `retention` has lifted.
+/// The limits of the history, without those that another one has lifted.
 fn history_text(channel: &ChannelReport) -> String {
-    let has_retention = QosKey::RETENTION.resolve(&[&channel.qos]) != 0;
-    let applies = |key: QosKey| !has_retention || channel.qos.value(key).is_some();
+    let applies = |key: QosKey| {
+        let limit = if key == QosKey::HISTORY_EVENTS {
+            channel.history_events
+        } else {
+            channel.history_bytes
+        };
+        channel.qos.value(key).is_some() || limit == key.definition().default.unsigned_abs()
+    };
     let (events, bytes) =
         (output::count(channel.history_events), output::bytes(channel.history_bytes));
     let age = humantime::format_duration(Duration::from_millis(channel.history_age_ms));

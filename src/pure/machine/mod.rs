@@ -67,6 +67,7 @@ mod capacity;
 mod channel;
 mod command;
 mod cron;
+mod defaults;
 mod federation;
 mod forecast;
 mod given_values;

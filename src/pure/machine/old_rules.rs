@@ -91,6 +91,8 @@ old_rules! {
     QuotasTrimChosenHistory until V19,
     /// A bridge sends its token in clear to an address without a scheme.
     BareBridgeAddressesArePlain until V19,
+    /// The properties have the defaults of protocol 18, which `defaults.rs` lists.
+    QosHasOldDefaults until V19,
 }
 
 #[cfg(feature = "planted-bugs")]
@@ -121,9 +123,13 @@ impl Machine {
         if self.has_reached(level) {
             return;
         }
-        let earlier = std::mem::replace(&mut self.level, level);
-        self.pass_level_to_channels();
+        let earlier = self.level;
         let ends = |rule| earlier.follows(rule) && !level.follows(rule);
+        if ends(OldRule::QosHasOldDefaults) {
+            self.write_old_defaults();
+        }
+        self.level = level;
+        self.pass_level_to_channels();
         if ends(OldRule::EventsWaitForNoProxy) {
             for channel in self.channels.values_mut() {
                 Arc::make_mut(channel).begin_unclaimed(true);
@@ -131,6 +137,9 @@ impl Machine {
         }
         if ends(OldRule::BareBridgeAddressesArePlain) {
             self.write_bridge_schemes();
+        }
+        if ends(OldRule::QosHasOldDefaults) {
+            self.take_new_defaults();
         }
         if ends(OldRule::QuotasCountReplays) || ends(OldRule::QuotasTrimChosenHistory) {
             self.recount_quotas();
@@ -150,8 +159,14 @@ impl Machine {
 }
 
 impl Channel {
+    /// Takes the defaults of the machine's level, also for `@system`. Its effective QoS must be resolved again.
+    pub(super) fn take_defaults_of(&mut self, level: ProtocolLevel) {
+        self.has_old_defaults = level.follows(OldRule::QosHasOldDefaults);
+    }
+
     /// Takes the machine's level. `@system` keeps the rules of level 17, as it does on the nodes of 0.6.0.
     pub(super) fn enter_level(&mut self, level: ProtocolLevel) {
+        self.take_defaults_of(level);
         let level = if self.is_system() { level.min(ProtocolLevel::V17) } else { level };
         let earlier = std::mem::replace(&mut self.slots.level, level);
         let rule = OldRule::ChunksStayWhole;

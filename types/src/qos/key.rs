@@ -124,20 +124,46 @@ impl QosKey {
     }
 
     /// The effective value: the first one set in `levels`, which lists the lowest level first, or
-    /// else the default. The limits of the history take `retention` into account.
+    /// else the default. `history_age` is the shorter of itself and `retention`.
     pub fn resolve(self, levels: &[&Qos]) -> i64 {
-        let set = levels.iter().find_map(|qos| qos.implied(self));
-        let retention = || Some(QosKey::RETENTION.resolve(levels)).filter(|ms| *ms > 0);
-        let value = match self {
-            QosKey::HISTORY_AGE => {
-                set.into_iter().chain(retention()).filter(|ms| (1..FOREVER).contains(ms)).min()
-            }
-            QosKey::HISTORY_EVENTS => set.or_else(|| retention().map(|_| COUNT_MAX)),
-            QosKey::HISTORY_BYTES => set.or_else(|| retention().map(|_| BYTES_MAX)),
-            _ => set,
-        };
-        value.unwrap_or_else(|| self.definition().default)
+        match self {
+            QosKey::HISTORY_AGE => history_age(levels).filter(|ms| *ms < FOREVER).unwrap_or(0),
+            _ => self.set_at(levels).unwrap_or_else(|| self.default_at(levels)),
+        }
     }
+
+    /// The value that applies if none of `levels` sets this property. Some defaults yield to what is set
+    /// for other properties.
+    pub fn default_at(self, levels: &[&Qos]) -> i64 {
+        let is_set = |key: QosKey| key.set_at(levels).is_some();
+        let is_limited_by = |other| is_set(other) || history_age(levels).is_some();
+        // A dead letter would break such a proxy's order.
+        let keeps_order = || {
+            let is_one = |key: QosKey| key.resolve(levels) == 1;
+            [QosKey::ORDER_BY_KEY, QosKey::EXCLUSIVE_CONSUMER, QosKey::MAX_IN_FLIGHT]
+                .into_iter()
+                .any(is_one)
+        };
+        match self {
+            QosKey::HISTORY_EVENTS if is_limited_by(QosKey::HISTORY_BYTES) => COUNT_MAX,
+            QosKey::HISTORY_BYTES if is_limited_by(QosKey::HISTORY_EVENTS) => BYTES_MAX,
+            QosKey::MAX_DELIVERIES if keeps_order() => 0,
+            QosKey::REDELIVERY_DELAY_MAX if is_set(QosKey::REDELIVERY_DELAY) => 0,
+            _ => self.definition().default,
+        }
+    }
+
+    /// The first value that is set in `levels`.
+    #[doc(hidden)]
+    pub fn set_at(self, levels: &[&Qos]) -> Option<i64> {
+        levels.iter().find_map(|qos| qos.implied(self))
+    }
+}
+
+/// The age up to which events are retained, under either of its names, if one was chosen.
+fn history_age(levels: &[&Qos]) -> Option<i64> {
+    let ages = [QosKey::HISTORY_AGE, QosKey::RETENTION].map(|key| key.set_at(levels));
+    ages.into_iter().flatten().filter(|ms| *ms > 0).min()
 }
 
 impl fmt::Debug for QosKey {
@@ -241,6 +267,37 @@ mod tests {
         assert_eq!(qos.since(), 18);
         qos.retain_known(17);
         assert_eq!(qos, Qos::default());
+    }
+
+    #[test]
+    fn any_limit_of_the_history_lifts_the_defaults_of_the_others() {
+        use QosKey as K;
+        let (events, bytes) = (10_000, 16 << 20);
+        for (qos, expected) in [
+            (Qos::default(), [0, events, bytes]),
+            (Qos::from([(K::HISTORY_AGE, 0), (K::RETENTION, 0)]), [0, events, bytes]),
+            (Qos::from([(K::HISTORY_AGE, 5000)]), [5000, COUNT_MAX, BYTES_MAX]),
+            (Qos::from([(K::RETENTION, 5000)]), [5000, COUNT_MAX, BYTES_MAX]),
+            (
+                Qos::from([(K::HISTORY_AGE, 5000), (K::RETENTION, FOREVER)]),
+                [5000, COUNT_MAX, BYTES_MAX],
+            ),
+            (Qos::from([(K::HISTORY_EVENTS, 7)]), [0, 7, BYTES_MAX]),
+            (Qos::from([(K::HISTORY_BYTES, 7), (K::RETENTION, 5000)]), [5000, COUNT_MAX, 7]),
+        ] {
+            let limits = [K::HISTORY_AGE, K::HISTORY_EVENTS, K::HISTORY_BYTES];
+            assert_eq!(limits.map(|limit| limit.resolve(&[&qos])), expected, "{qos:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_proxy_that_keeps_no_order_has_a_default_limit_on_attempts() {
+        let attempts = |qos: Qos| QosKey::MAX_DELIVERIES.resolve(&[&Qos::default(), &qos]);
+        assert_eq!(attempts(Qos::default()), 25);
+        for key in [QosKey::ORDER_BY_KEY, QosKey::EXCLUSIVE_CONSUMER, QosKey::MAX_IN_FLIGHT] {
+            assert_eq!(attempts(Qos::from([(key, 1)])), 0, "{key}");
+            assert_eq!(attempts(Qos::from([(key, 1), (QosKey::MAX_DELIVERIES, 3)])), 3, "{key}");
+        }
     }
 
     #[test]

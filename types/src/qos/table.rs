@@ -26,7 +26,7 @@ pub struct Definition {
     pub omg: &'static str,
     /// The accepted values.
     pub domain: Domain,
-    /// The value that applies when no level sets one.
+    /// The value that applies when no level sets one, unless [`QosKey::default_at`] has another.
     pub default: i64,
     /// The levels at which the property can be set.
     pub levels: &'static [Level],
@@ -111,7 +111,7 @@ table! {
     MAX_EVENTS_PER_CONSUMER = 8, since 0, "max_events_per_consumer" "MaxEventsPerConsumer", number(0, COUNT_MAX, "events"), default 0, ABOVE_EVENT,
         "maximum number of events that wait at one proxy, without those in flight; above it, discard_policy applies; 0: no limit";
     ORDER_POLICY = 9, since 0, "order_policy" "OrderPolicy", ORDERS, default 0, ABOVE_EVENT,
-        "order in which events are delivered; any: same as fifo";
+        "order in which events are delivered; any: by priority, or with order_by_key as fifo";
     DISCARD_POLICY = 10, since 0, "discard_policy" "DiscardPolicy", DISCARDS, default 0, ABOVE_EVENT,
         "which events are discarded first when a limit is exceeded; fifo and any: the oldest";
     MAXIMUM_BATCH_SIZE = 11, since 0, "maximum_batch_size" "MaximumBatchSize", number(1, limits::FRAME_EVENTS_MAX as i64, "events"), default limits::FRAME_EVENTS_MAX as i64, &[Level::Channel, Level::Admin, Level::Proxy, Level::SupplierAdmin, Level::Lane],
@@ -137,23 +137,23 @@ table! {
     RATE_LIMIT = 21, since 0, "rate_limit" "RateLimit", RATES, default 0, ABOVE_EVENT,
         "maximum number of deliveries per second, or per period as in 30/m, 5/10s, 100/h or 1/d, including redeliveries; 0: no limit";
     REDELIVERY_DELAY = 22, since 0, "redelivery_delay" "RedeliveryDelay", Domain::Backoff, default RedeliveryDelays::NONE.number(), ABOVE_EVENT,
-        "delays before redelivery after the first failed delivery, the second and so on; the last delay repeats, unless redelivery_delay_max is set";
+        "delays before redelivery after the first failed delivery, the second and so on; the last delay repeats, unless redelivery_delay_max is set too; 0: at once; unset: the pause doubles from 1 s";
     ORDER_BY_KEY = 23, since 0, "order_by_key" "OrderByKey", Domain::Flag, default 0, ABOVE_EVENT,
         "whether events with the same key are delivered one at a time and in order, across all clients of the proxy";
     ACK_WAIT = 24, since 0, "ack_wait" "AckWait", number(1, 86_400_000, "ms"), default limits::ACK_WAIT_MS as i64, ABOVE_EVENT,
         "time that a consumer has to settle a delivery before the event is redelivered";
-    MAX_DELIVERIES = 25, since 0, "max_deliveries" "MaxDeliveries", number(0, 1_000_000, "deliveries"), default 0, ABOVE_EVENT,
-        "number of failed deliveries after which an event becomes a dead letter; 0: no limit";
+    MAX_DELIVERIES = 25, since 0, "max_deliveries" "MaxDeliveries", number(0, 1_000_000, "deliveries"), default 25, ABOVE_EVENT,
+        "number of failed deliveries after which an event becomes a dead letter; 0: no limit, which is the default of proxies that keep an order, of webhooks and of bridges";
     MAX_IN_FLIGHT = 26, since 0, "max_in_flight" "MaxInFlight", number(1, limits::CREDIT_EVENTS_MAX as i64, "events"), default limits::PROXY_IN_FLIGHT as i64, ABOVE_EVENT,
         "maximum number of events that are in flight or awaiting redelivery, across all clients of the proxy";
     MAX_QUEUE_BYTES = 27, since 0, "max_queue_bytes" "MaxQueueBytes", number(1, BYTES_MAX, "bytes"), default limits::CHANNEL_BYTES_MAX as i64, CHANNEL,
         "maximum total size of the channel's pending events; at the limit, publishes are refused";
     HISTORY_EVENTS = 28, since 0, "history_events" "HistoryEvents", number(0, COUNT_MAX, "events"), default limits::HISTORY_EVENTS as i64, CHANNEL,
-        "number of newest events that are retained for replay, even after all proxies have settled them";
+        "number of newest events that are retained for replay, even after all proxies have settled them; the default applies only while no limit of the history is set";
     HISTORY_BYTES = 29, since 0, "history_bytes" "HistoryBytes", number(0, BYTES_MAX, "bytes"), default limits::HISTORY_BYTES as i64, CHANNEL,
-        "maximum total size of the history; the first history limit that is reached applies";
+        "maximum total size of the history; the default applies only while no limit of the history is set";
     HISTORY_AGE = 30, since 0, "history_age" "HistoryAge", number(0, AGE_MS, "ms"), default 0, CHANNEL,
-        "maximum age of the events in the history; 0: no limit";
+        "time for which every event is retained, like retention; 0: off";
     EXCLUSIVE_CONSUMER = 31, since 0, "exclusive_consumer" "ExclusiveConsumer", Domain::Flag, default 0, CONSUMERS,
         "whether one client of the proxy receives all events while the others are on standby";
     POLL_INTERVAL = 32, since 0, "poll_interval" "PollInterval", number(1, 3_600_000, "ms"), default 100, SUPPLIERS,
@@ -166,9 +166,9 @@ table! {
         "time for which an event with a repeated id is recognized as a duplicate, among the latest dedup_ids ids; 0: no deduplication";
     INACTIVITY_EXPIRY = 36, since 0, "inactivity_expiry" "InactivityExpiry", number(0, AGE_MS, "ms"), default 0, ABOVE_EVENT,
         "time without a client after which a proxy is deleted; 0: never";
-    ON_FILTER_ERROR = 37, since 13, "on_filter_error" "OnFilterError", Domain::Word(&["skip", "deliver", "dead_letter"]), default 0, ABOVE_EVENT,
+    ON_FILTER_ERROR = 37, since 13, "on_filter_error" "OnFilterError", Domain::Word(&["skip", "deliver", "dead_letter"]), default 2, ABOVE_EVENT,
         "what happens to an event for which a filter fails with an error; skip: it is settled as filtered";
-    DEDUP_IDS = 38, since 13, "dedup_ids" "DedupIds", number(1, limits::DEDUP_KEYS_CEILING as i64, "ids"), default limits::DEDUP_KEYS_MAX as i64, CHANNEL,
+    DEDUP_IDS = 38, since 13, "dedup_ids" "DedupIds", number(1, limits::DEDUP_KEYS_CEILING as i64, "ids"), default limits::DEDUP_KEYS_CEILING as i64, CHANNEL,
         "maximum number of ids remembered for deduplication; above it, the oldest are forgotten before dedup_window ends";
     DEAD_LETTER_CHANNEL = 39, since 14, "dead_letter_channel" "DeadLetterChannel", CHANNEL_NAMES, default 0, &[Level::Proxy],
         "channel that receives the proxy's dead letters, as ordinary events";
@@ -194,14 +194,14 @@ table! {
         "maximum total size of the last events; more is refused";
     MAX_SUBJECTS = 50, since 15, "max_subjects" "MaxSubjects", number(1, 10_000_000, "subjects"), default 2_000_000, CHANNEL,
         "maximum number of kept or pending subjects; more are refused";
-    REDELIVERY_DELAY_MAX = 51, since 16, "redelivery_delay_max" "RedeliveryDelayMax", number(0, limits::NACK_DELAY_MS_MAX as i64, "ms"), default 0, ABOVE_EVENT,
-        "after the last step of redelivery_delay, or from 1 s, the delay doubles up to this, with jitter; 0: no doubling";
+    REDELIVERY_DELAY_MAX = 51, since 16, "redelivery_delay_max" "RedeliveryDelayMax", number(0, limits::NACK_DELAY_MS_MAX as i64, "ms"), default 3_600_000, ABOVE_EVENT,
+        "after the last step of redelivery_delay, or from 1 s, the delay doubles up to this, with jitter; 0: no doubling, which is the default where redelivery_delay is set";
     RATE_LIMIT_PERIOD = 52, since 16, "rate_limit_period" "RateLimitPeriod", number(1, WEEK_MS, "ms"), default 1000, ABOVE_EVENT,
         "period of rate_limit; setting rate_limit sets it too";
     LOSS_PROTECTION = 53, since 17, "loss_protection" "LossProtection", Domain::Flag, default 0, CHANNEL,
         "whether every change of definitions that would lose the channel's events is refused, and all that deletion_protection refuses";
     RETENTION = 54, since 17, "retention" "Retention", number(0, AGE_MS, "ms"), default 0, CHANNEL,
-        "time for which every event is retained: history_age, without the default limits of history_events and history_bytes; at least 1 s, or forever; 0: off";
+        "time for which every event is retained, unless a history_events or history_bytes that was set is reached first; at least 1 s, or forever; 0: off";
     INDEX_KEYS = 55, since 18, "index_keys" "IndexKeys", Domain::Flag, default 0, CHANNEL,
         "whether the nodes keep an index of the events' keys on disk, to list a key's events and to publish with an expected version";
     ALLOW_ERASURE = 56, since 18, "allow_erasure" "AllowErasure", Domain::Flag, default 0, CHANNEL,

@@ -105,10 +105,13 @@ pub struct PropertyValues {
 
 impl PropertyValues {
     /// Resolves a property. `levels` has what is set at each level, from the target's own up to the
-    /// channel's.
+    /// channel's. A last one of [`QosSource::Default`] has the defaults that differ for this target.
     pub fn new(key: QosKey, levels: &[(QosSource, &Qos)]) -> PropertyValues {
         let definition = key.definition();
-        let default = PropertyValue::of(key, definition.default);
+        let all: Vec<&Qos> = levels.iter().map(|(_, qos)| *qos).collect();
+        let special = levels.last().filter(|(from, _)| *from == QosSource::Default);
+        let default = special.and_then(|(_, qos)| qos.value(key));
+        let default = PropertyValue::of(key, default.unwrap_or_else(|| key.default_at(&all)));
         let set_in = |qos: &Qos| match key {
             QosKey::DEAD_LETTER_CHANNEL => {
                 qos.dead_letter_channel().map(|name| PropertyValue::Word(name.to_string()))

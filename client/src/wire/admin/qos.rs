@@ -216,15 +216,29 @@ pub struct QosReport {
     pub qos: Qos,
     /// Each [`Property`] that can be set at this level. [`QosValues`] has every property.
     pub properties: Vec<PropertyReport>,
+    /// The defaults that differ for this target from the usual ones.
+    #[serde(default, skip_serializing_if = "Qos::is_empty")]
+    pub defaults: Qos,
 }
 
 impl QosReport {
     /// Adds the properties that [`Property`] lacks. `above` has what is set at the levels above the
     /// target, the channel last.
     pub fn into_values(self, above: &[(QosSource, Qos)]) -> QosValues {
-        let QosReport { channel, level, admin, proxy, lane, best_effort, qos, properties } = self;
+        let QosReport {
+            channel,
+            level,
+            admin,
+            proxy,
+            lane,
+            best_effort,
+            qos,
+            properties,
+            defaults,
+        } = self;
         let mut levels = vec![(QosSource::of(level), &qos)];
         levels.extend(above.iter().map(|(source, qos)| (*source, qos)));
+        levels.push((QosSource::Default, &defaults));
         let added = QosKey::at(level).filter(|key| key.property().is_none());
         let added = added.map(|key| PropertyValues::new(key, &levels));
         let properties = properties.into_iter().map(Into::into).chain(added).collect();

@@ -209,6 +209,7 @@ fn quality_is_told_in_names_and_words() {
         best_effort: false,
         qos,
         properties: vec![line],
+        defaults: Default::default(),
     };
     let set = answer(QosSet { report, cut: Cut { index: 9, next_seq: 4 } });
     let told = json(&set);

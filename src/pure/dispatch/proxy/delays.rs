@@ -7,11 +7,11 @@ use super::queue::Queue;
 use crate::dispatch::{ConsumerKey, Dispatcher};
 use crate::types::{ProxyId, RedeliveryDelays, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
-/// The longest back-off at a proxy that sets no delays.
+/// The longest back-off at a proxy that has no delays, which happens only with the defaults of protocol 18.
 const DEFAULT_DELAY_MAX_MS: u64 = 60_000;
 
 impl Dispatcher {
-    /// Like [`Dispatcher::nack_with`] without a delay. If the proxy sets no delays, they double from a
+    /// Like [`Dispatcher::nack_with`] without a delay. If the proxy has no delays, they double from a
     /// second to a minute.
     pub fn back_off(
         &mut self,
@@ -21,7 +21,7 @@ impl Dispatcher {
         now: Timestamp,
     ) {
         self.report(proxy, |queue| {
-            let has_own = queue.definition.service.backoff != RedeliveryDelays::NONE
+            let has_own = queue.definition.service.backoff != RedeliveryDelays::UNSET
                 || queue.definition.service.delay_max_ms > 0;
             let max_ms =
                 if has_own { queue.definition.service.delay_max_ms } else { DEFAULT_DELAY_MAX_MS };

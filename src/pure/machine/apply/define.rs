@@ -230,11 +230,12 @@ impl Machine {
         }
         let channel = self.channel(proxy.channel());
         let admin = channel.and_then(|channel| channel.admins.get(Side::Consumer, proxy.admin()));
-        let nothing = Qos::default();
+        let (nothing, defaults) = (Qos::default(), self.proxy_defaults(proxy));
         let levels = [
             proxy.qos(),
             admin.as_ref().map_or(&nothing, |admin| &admin.qos),
             channel.map_or(&nothing, |channel| channel.qos()),
+            &defaults,
         ];
         let differs = |(key, value): &(QosKey, i64)| key.resolve(&levels) != *value;
         if let Some((property, value)) = request.qos.implied_entries().find(differs) {

@@ -3,6 +3,7 @@
 
 mod access_keys;
 mod append;
+mod begin_level_19;
 mod bridge_updates;
 mod bridges;
 mod cron;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::machine::old_rules::OldRule;
 use crate::machine::{Channel, Machine, Proxy, Reply, Target};
-use crate::types::{ChannelId, ChannelQos, OnFilterError, ProxyId, ProxyQos, Side};
+use crate::types::{ChannelId, OnFilterError, ProxyId, Qos, Side};
 
 impl Machine {
     /// Handles the changed definition of a target, which is on this side of this channel.
@@ -53,10 +53,11 @@ impl Machine {
 
     /// Gives a proxy its new effective settings and a new revision.
     fn revise_proxy(&mut self, id: ProxyId) {
+        let Some(proxy) = self.proxy(id) else { return };
+        let (inactivity_ms, selection) = (proxy.service.inactivity_ms, proxy.selection.clone());
+        self.resolve_proxy(id);
         let Some(proxy) = self.proxies.get_mut(&id) else { return };
         let Some(channel) = self.channels.get(&proxy.channel()) else { return };
-        let (inactivity_ms, selection) = (proxy.service.inactivity_ms, proxy.selection.clone());
-        inherit(proxy, channel);
         let proxy = Arc::make_mut(proxy);
         proxy.revision += 1;
         // Activity was not recorded while the proxy had no inactivity limit.
@@ -75,17 +76,13 @@ impl Machine {
     /// Recomputes the effective settings of a channel and its proxies.
     pub fn resolve(&mut self, id: ChannelId) {
         self.resolve_channel(id);
-        let Some(channel) = self.channels.get(&id) else { return };
-        for proxy in channel.proxies.values() {
-            if let Some(proxy) = self.proxies.get_mut(proxy) {
-                inherit(proxy, channel);
-            }
-        }
+        let proxies: Vec<ProxyId> = self.proxies(id).map(Proxy::id).collect();
+        proxies.into_iter().for_each(|proxy| self.resolve_proxy(proxy));
     }
 
     fn resolve_channel(&mut self, id: ChannelId) {
         let Some(channel) = self.channels.get_mut(&id) else { return };
-        let admission = ChannelQos::new(&channel.qos);
+        let admission = channel.resolved();
         if channel.admission != admission {
             Arc::make_mut(channel).admission = admission;
         }
@@ -97,25 +94,26 @@ impl Machine {
 
     /// Recomputes the effective settings of one proxy.
     pub(super) fn resolve_proxy(&mut self, id: ProxyId) {
-        if let Some(proxy) = self.proxies.get_mut(&id)
+        if let Some(defaults) = self.proxy(id).map(|proxy| self.proxy_defaults(proxy))
+            && let Some(proxy) = self.proxies.get_mut(&id)
             && let Some(channel) = self.channels.get(&proxy.channel())
         {
-            inherit(proxy, channel);
+            inherit(proxy, channel, &defaults);
         }
     }
 }
 
 /// Gives a proxy the settings that follow from its own, its admin's and its channel's. A proxy that a
 /// snapshot shares is copied only if they change.
-fn inherit(proxy: &mut Arc<Proxy>, channel: &Channel) {
+fn inherit(proxy: &mut Arc<Proxy>, channel: &Channel, defaults: &Qos) {
     let admin = channel.admins.get(Side::Consumer, &proxy.admin).unwrap_or_default();
-    let service = ProxyQos::new(&proxy.qos, &admin.qos, &channel.qos);
+    let service = channel.service(proxy, &admin.qos, defaults);
     let delivery_suspended = proxy.suspended || admin.suspended;
     if (proxy.service, proxy.delivery_suspended) != (service, delivery_suspended) {
         let proxy = Arc::make_mut(proxy);
         (proxy.service, proxy.delivery_suspended) = (service, delivery_suspended);
     }
-    let on_error = OnFilterError::resolve(&[&proxy.qos, &admin.qos, &channel.qos]);
+    let on_error = OnFilterError::resolve(&[&proxy.qos, &admin.qos, &channel.qos, defaults]);
     let is_chosen = channel.chooses_on_filter_error(&proxy.admin, &proxy.qos);
     if let Some(selection) = proxy.changed_selection(admin.types, on_error, is_chosen) {
         Arc::make_mut(proxy).selection = selection;

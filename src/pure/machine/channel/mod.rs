@@ -64,6 +64,9 @@ pub struct Channel {
     /// The effective QoS, derived from `qos`.
     #[serde(skip)]
     pub(super) admission: ChannelQos,
+    /// Whether it follows [`OldRule::QosHasOldDefaults`]; derived. The transient machine copies it.
+    #[serde(skip)]
+    pub(super) has_old_defaults: bool,
     pub(super) accepted: u64,
     pub(super) no_interest: u64,
     /// Proxies deleted because nobody consumed from them.
@@ -106,6 +109,7 @@ impl Channel {
             id,
             name,
             admission: ChannelQos::new(&qos),
+            has_old_defaults: false,
             qos,
             admins: Admins::default(),
             definitions: 0,
@@ -441,9 +445,9 @@ impl Channel {
         self.slots.thin_chunks().next().is_some()
     }
 
-    /// The effective value of the QoS property `dedup_ids`.
-    pub fn dedup_ids(&self) -> u64 {
-        QosKey::DEDUP_IDS.resolve(&[&self.qos]).unsigned_abs()
+    /// Whether it may have an event with a priority. It is not replicated, and errs towards true.
+    pub(crate) fn has_priorities(&self) -> bool {
+        self.slots.has_priorities
     }
 
     /// How much of its `dedup_window` it remembers.

@@ -101,6 +101,9 @@ pub(crate) struct Slots {
     /// How many start times were moved since this node loaded its state.
     #[serde(skip)]
     pub early_starts: u64,
+    /// Whether this node has held an event with a priority since it loaded its state.
+    #[serde(skip)]
+    pub has_priorities: bool,
 }
 
 pub(super) fn place(seq: Seq) -> (u64, usize) {
@@ -175,6 +178,7 @@ impl Slots {
             sum: HashSum::default(),
             level: ProtocolLevel::default(),
             early_starts: 0,
+            has_priorities: false,
         }
     }
 
@@ -386,6 +390,7 @@ impl Slots {
                 chunk.sum.add(term);
                 self.sum.add(term);
                 chunk.push(slot);
+                self.has_priorities |= mark.priority != 0;
                 self.next_seq += 1;
                 self.history_bytes += u64::from(size);
                 self.retained.add(size);
@@ -672,6 +677,7 @@ impl Slots {
         self.allowance.tally = Tally::default();
         self.only_kept_bytes = 0;
         self.offered.forget_counts();
+        self.has_priorities |= self.pages.all().any(|page| page.has_priorities);
         let (channel, history_start) = (self.channel, self.history_start);
         for (number, chunk) in &mut self.chunks {
             let chunk = Arc::make_mut(chunk);
@@ -680,6 +686,7 @@ impl Slots {
             self.sum.add(chunk.sum.value());
             for (place, slot) in chunk.iter(0) {
                 let seq = first_of(*number) + place as u64;
+                self.has_priorities |= slot.mark.priority != 0;
                 let is_history = seq >= history_start && !self.lost.contains(seq);
                 if is_history {
                     self.history_bytes = self.history_bytes.saturating_add(u64::from(slot.size));

@@ -168,6 +168,9 @@ impl Machine {
                 Arc::make_mut(channel).add_lane(lane.id(), lane.name());
             }
         }
+        for channel in self.channels.values_mut() {
+            Arc::make_mut(channel).take_defaults_of(self.level);
+        }
         let ids: Vec<ChannelId> = self.channels.keys().copied().collect();
         for id in ids {
             self.resolve(id);

@@ -15,8 +15,8 @@ use crate::machine::{
     Batch, Channel, DeadLetterEffect, DeadLetterRun, LiveRun, Machine, Proxy, Reply,
 };
 use crate::types::{
-    ChannelId, ClusterId, EventType, MoveState, Outcome, PayloadKey, ProxyQos, Rejection, SeqRange,
-    Side, Tenure, Timestamp,
+    ChannelId, ClusterId, EventType, MoveState, Order, Outcome, PayloadKey, ProxyQos, QosKey,
+    RedeliveryDelays, Rejection, SeqRange, Side, Tenure, Timestamp,
 };
 
 /// One entry of the log to come.
@@ -241,7 +241,16 @@ fn compare_proxies(machine: &Machine, model: &Model) {
         let channel = &model.channels[&expected.channel];
         let next = channel.next_seq();
         let (admin, rests) = &channel.admins[&(Side::Consumer, expected.admin.clone())];
-        assert_eq!(*proxy.service(), ProxyQos::new(&expected.qos, admin, &channel.qos));
+        let defaults = super::model::old_defaults();
+        let mut service = ProxyQos::with_defaults(&expected.qos, admin, &channel.qos, &defaults);
+        let levels = [&expected.qos, admin, &channel.qos];
+        if QosKey::ORDER_POLICY.resolve(&levels) == 0 {
+            service.order = Order::Fifo;
+        }
+        if service.backoff == RedeliveryDelays::NONE {
+            service.backoff = RedeliveryDelays::UNSET;
+        }
+        assert_eq!(*proxy.service(), service);
         assert_eq!(proxy.is_delivery_suspended(), *rests || expected.suspended);
         compare_filters(machine, proxy, expected);
         assert_eq!(proxy.revision(), expected.revision());

@@ -58,8 +58,8 @@ pub(super) struct SettleRequest {
     snooze: Vec<String>,
     #[schema(maximum = 604800000)]
     delay_ms: Option<u64>,
-    /// Gives `nack` the proxy's delays, or without any, one that doubles from a second to a minute.
-    /// `delay_ms` then does not apply to it.
+    /// Gives `nack` the proxy's pauses, which double by default. `delay_ms` then does not apply to it.
+    /// Default: true unless `delay_ms` is given.
     back_off: Option<bool>,
     /// The new length of the leases in `touch`, in milliseconds. It may shorten them, and 0 ends them as
     /// failed attempts. Default: the proxy's `ack_wait`, or the rest of a longer lease.
@@ -180,7 +180,7 @@ impl<'a> Settlement<'a> {
         let stack_trace = request.stack_trace.take().filter(|text| !text.is_empty());
         let lease = request.lease()?;
         let warnings = request.unused_options();
-        let backs_off = request.back_off == Some(true);
+        let backs_off = request.back_off.unwrap_or(request.delay_ms.is_none());
         let worker = caller.worker(request.consumer.as_ref());
         let reason = request.reason.clone().unwrap_or_default();
         let mut lists = Vec::from(request.into_lists()?);
@@ -406,8 +406,9 @@ impl List {
                 client.snooze_tokens(&valid, Duration::from_millis(delay_ms)).await
             }
             Verdict::Nack { .. } if backs_off => client.back_off_tokens(&valid, reason).await,
+            // No delay at all would mean the proxy's pause, which the request has declined.
             Verdict::Nack { delay_ms } => {
-                client.fail_tokens(&valid, Duration::from_millis(delay_ms), reason).await
+                client.fail_tokens(&valid, Duration::from_millis(delay_ms.max(1)), reason).await
             }
             _ => client.settle_tokens(&valid, self.verdict.clone()).await,
         };

@@ -13,8 +13,8 @@ use super::report;
 use crate::core::filter;
 use crate::core::machine::{self, Channel, Command, Machine, Proxy, Reply};
 use crate::types::{
-    Code, EventType, Level, Name, QosKey, QosSetting, Rejection, Side, Subscription, TypePattern,
-    Webhook, advice,
+    Code, EventType, Level, Name, QosKey, QosSetting, QosSource, Rejection, Side, Subscription,
+    TypePattern, Webhook, advice,
 };
 use crate::wire::admin::{
     AdminChanged, AdminList, AdminReport, ChannelReport, Cut, OfferedType, OfferedTypes,
@@ -327,7 +327,10 @@ pub(super) fn draft_types(
 
 fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection> {
     let found = ResolvedTarget::new(machine, target)?;
-    let levels = found.levels();
+    let of_proxy = found.proxy.map(|proxy| machine.proxy_defaults(proxy));
+    let defaults = of_proxy.unwrap_or_else(|| found.channel.defaults());
+    let mut levels = found.levels();
+    levels.push((QosSource::Default, &defaults));
     let settable = QosKey::at(found.level).filter_map(QosKey::property);
     let mut properties: Vec<PropertyReport> =
         settable.map(|property| PropertyReport::new(property, &levels)).collect();
@@ -357,6 +360,7 @@ fn qos_report(machine: &Machine, target: &Target) -> Result<QosReport, Rejection
         best_effort,
         qos: levels.first().map(|(_, own)| (*own).clone()).unwrap_or_default(),
         properties,
+        defaults,
     })
 }
 
@@ -371,7 +375,7 @@ fn show_shorter_timeout(properties: &mut [PropertyReport], of_channel: Option<i6
         && !matches!(line.effective, PropertyValue::Number(own) if (1..=of_channel).contains(&own))
     {
         line.effective = PropertyValue::Number(of_channel);
-        line.effective_from = crate::types::QosSource::Channel;
+        line.effective_from = QosSource::Channel;
     }
 }
 

@@ -54,7 +54,7 @@ impl Model {
         if let Some((id, proxy)) = here.find(|(_, proxy)| proxy.name == *name) {
             let host = &self.channels[&channel];
             let (set, _) = &host.admins[&(Side::Consumer, proxy.admin.clone())];
-            let levels = [&proxy.qos, set, &host.qos];
+            let levels = [&proxy.qos, set, &host.qos, &super::old_defaults()];
             let unlike = |(key, value): (QosKey, i64)| key.resolve(&levels) != value;
             if admin.is_some_and(|admin| *admin != proxy.admin)
                 || qos.implied_entries().any(unlike)

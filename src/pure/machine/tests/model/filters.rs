@@ -36,7 +36,8 @@ impl Model {
             let (channel, key) =
                 (&self.channels[&proxy.channel], (Side::Consumer, proxy.admin.clone()));
             let admin = channel.admin_types.get(&key).cloned().unwrap_or_default();
-            let levels = [&proxy.qos, &channel.admins[&key].0, &channel.qos];
+            let levels =
+                [&proxy.qos, &channel.admins[&key].0, &channel.qos, &super::old_defaults()];
             let selection = Some((
                 Interest { own: proxy.types.clone(), admin },
                 OnFilterError::resolve(&levels),

@@ -380,6 +380,12 @@ impl LaneModel {
     }
 }
 
+/// The defaults of the levels that the model follows, as far as they differ from the newest.
+pub fn old_defaults() -> Qos {
+    let keys = [QosKey::MAX_DELIVERIES, QosKey::REDELIVERY_DELAY_MAX, QosKey::ON_FILTER_ERROR];
+    Qos::from(keys.map(|key| (key, 0)))
+}
+
 impl Model {
     pub fn new() -> Model {
         let mut model = Model::default();

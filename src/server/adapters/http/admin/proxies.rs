@@ -23,7 +23,7 @@ use crate::support::reports::{
     FilterFields, other_qos, other_subscription, start_warnings, state_text,
 };
 use crate::types::{
-    Code, Level, Name, PropertyValues, ProxyActivity, Qos, Rejection, Side, Start, Subscription,
+    Code, Level, Name, PropertyValues, ProxyActivity, Qos, QosKey, Rejection, Side, Start, Subscription,
     TypePattern,
 };
 use crate::wire::admin::{
@@ -254,7 +254,9 @@ fn difference(
     let unset = Qos::default();
     let of_admin = channel.admin(Side::Consumer, &proxy.admin).map_or(&unset, |admin| &admin.qos);
     let types = with_existing_text(spec.types.clone(), filter);
-    other_qos(qos, &[&proxy.qos, of_admin, &channel.qos])
+    // The default of this property depends on the kind of proxy.
+    let in_effect = Qos::from([(QosKey::MAX_DELIVERIES, proxy.max_deliveries.into())]);
+    other_qos(qos, &[&proxy.qos, of_admin, &channel.qos, &in_effect])
         .or_else(|| other_subscription(&types, &proxy.types, filter))
 }
 

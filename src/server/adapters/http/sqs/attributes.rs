@@ -241,8 +241,7 @@ impl Call {
                 FIFO => {}
                 _ => {
                     if name == REDRIVE {
-                        let (mut channel, mut count) =
-                            ("inherit".to_string(), "inherit".to_string());
+                        let (mut channel, mut count) = ("inherit".to_string(), 0.to_string());
                         if !value.is_empty() {
                             let policy = self.check_redrive(&value, is_fifo).await?;
                             (channel, count) =

@@ -131,6 +131,9 @@ async fn make(
         call.caller.require(Need::Data(Right::Publish, &Name::made(target.clone()))).await?;
     }
     labels.extend(tags.into_iter().chain([stamp(address, CREATED), stamp(address, MODIFIED)]));
+    // As at AWS, a message comes again when its visibility ends, and without a redrive policy for ever.
+    proxy.insert(QosKey::REDELIVERY_DELAY_MAX.to_string(), 0.to_string());
+    proxy.entry(QosKey::MAX_DELIVERIES.to_string()).or_insert(0.to_string());
     proxy.insert(QosKey::MAX_IN_FLIGHT.to_string(), CREDIT_EVENTS_MAX.to_string());
     if is_fifo {
         proxy.insert(QosKey::ORDER_BY_KEY.to_string(), true.to_string());

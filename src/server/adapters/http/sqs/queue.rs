@@ -119,10 +119,11 @@ impl Call {
         let proxy = channel.proxies.iter().find(|proxy| proxy.name == address.proxy);
         let proxy = proxy.ok_or_else(no_queue)?;
         let (group, unset) = (channel.admin(Side::Consumer, &proxy.admin), Qos::default());
+        let qos = ProxyQos::new(&proxy.qos, group.map_or(&unset, |admin| &admin.qos), &channel.qos);
         Ok(Queue {
             address: address.clone(),
             id: proxy.id,
-            qos: ProxyQos::new(&proxy.qos, group.map_or(&unset, |admin| &admin.qos), &channel.qos),
+            qos: ProxyQos { max_deliveries: proxy.max_deliveries, ..qos },
             dead_letter_channel: proxy.qos.dead_letter_channel().cloned(),
             start_delay_ms: QosKey::START_DELAY.resolve(&[&channel.qos]).unsigned_abs(),
             is_alone: channel.proxies.len() == 1,
