@@ -514,7 +514,7 @@ pub struct ChannelCreate {
     /// [default: 16MiB].
     #[arg(long, value_name = "SIZE")]
     pub history_bytes: Option<ByteSize>,
-    /// Age limit of that history, in milliseconds or with a unit (90s, 2h, 7d) [default: no limit].
+    /// Keep every event for this long (90s, 2h, 7d), like --retention [default: off].
     #[arg(long, value_name = "DURATION", value_parser = history_age)]
     pub history_age: Option<u64>,
     /// Keep every event for this long (2h, 7d, forever), without the default limits on the events and bytes

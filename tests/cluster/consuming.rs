@@ -39,7 +39,7 @@ async fn ledger(cluster: &Cluster, name: &str) -> [u64; 3] {
 async fn outlast_leases(cluster: &Cluster) {
     ask(
         cluster,
-        "sub default --name clock --from all --ack-wait 1 --max-in-flight 1 --ack none --max 3",
+        "sub default --name clock --from all --ack-wait 1 --max-in-flight 1 --qos redelivery_delay=0 --ack none --max 3",
     )
     .await;
 }
@@ -162,7 +162,7 @@ async fn exec_settles_by_exit_status_and_raw_prints_bodies() {
 #[tokio::test]
 async fn tokens_of_sub_outlive_it_and_letters_have_all_attempts() {
     let cluster = cluster(1, &[]).await;
-    ask(&cluster, "proxy create default w").await;
+    ask(&cluster, "proxy create default w --qos redelivery_delay=0").await;
     ask(&cluster, "pub default poison").await;
     for (failures, limit) in [(3, 1), (2, 3)] {
         ask(&cluster, "qos set default --proxy w max_deliveries=0").await;

@@ -19,7 +19,8 @@ async fn ledger(cluster: &Cluster, name: &str) -> Value {
 /// Three events that `billing` gave up after two deliveries each, and `audit` has had.
 async fn given_up() -> Cluster {
     let cluster = cluster(3, &["--snapshot-log-bytes", "1048576"]).await;
-    one(&cluster, &["proxy", "create", "default", "billing", "--max-deliveries", "2"]).await;
+    let qos = "max_deliveries=2,redelivery_delay=0";
+    one(&cluster, &["proxy", "create", "default", "billing", "--qos", qos]).await;
     one(&cluster, &["proxy", "create", "default", "audit"]).await;
     for body in ["one", "two", "three"] {
         cluster.lines(&["pub", "default", body, "--type", "bill"]).await;

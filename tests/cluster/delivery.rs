@@ -39,6 +39,7 @@ async fn a_repeat_on_a_named_lane_is_published_once() {
 #[tokio::test]
 async fn nacked_events_come_again_and_then_go_to_the_dead_letters() {
     let cluster = cluster(1, &[]).await;
+    cluster.lines(&["qos", "set", "default", "redelivery_delay=0"]).await;
     cluster.lines(&["pub", "default", "poison"]).await;
     let words = [
         "sub",

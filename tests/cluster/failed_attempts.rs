@@ -45,7 +45,7 @@ async fn reasons(cluster: &Cluster) -> Vec<String> {
 
 #[tokio::test]
 async fn http_marks_suspects_and_dead_letters_have_the_last_reason() {
-    let cluster = with_jobs(1, "max_deliveries=2,ack_wait=5m", "4").await;
+    let cluster = with_jobs(1, "max_deliveries=2,ack_wait=5m,redelivery_delay=0", "4").await;
     let first = pull(&cluster, json!({"lease_ms": 1})).await;
     assert!(first.len() == 4 && first.iter().all(|job| job.get("suspect").is_none()), "{first:?}");
     let mut tokens = Vec::new();
@@ -119,7 +119,7 @@ async fn rates_and_rounded_delays_are_compared_as_they_are_stored() {
 
 #[tokio::test]
 async fn a_rust_worker_with_a_hung_job_and_a_suspect_goes_on_and_gives_jobs_spans() {
-    let cluster = with_jobs(1, "max_deliveries=2,ack_wait=5m", "2").await;
+    let cluster = with_jobs(1, "max_deliveries=2,ack_wait=5m,redelivery_delay=0", "2").await;
     // With only one subscriber, `tracing` would let another test's thread turn a call site off.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     let log = std::fs::File::create(cluster.path("worker.log")).unwrap();
@@ -160,7 +160,7 @@ async fn a_rust_worker_with_a_hung_job_and_a_suspect_goes_on_and_gives_jobs_span
 
 #[tokio::test]
 async fn a_rust_worker_runs_suspects_alone_and_reports_its_errors() {
-    let cluster = with_jobs(1, "max_deliveries=2,ack_wait=5m", "6").await;
+    let cluster = with_jobs(1, "max_deliveries=2,ack_wait=5m,redelivery_delay=0", "6").await;
     // Job 1 is no suspect, and runs when the suspects 2 to 4 arrive.
     let first = pull(&cluster, json!({"max": 1})).await;
     pull(&cluster, json!({"max": 3, "lease_ms": 1})).await;

@@ -58,6 +58,21 @@ async fn assert_kept(host: &Host) {
 }
 
 #[tokio::test]
+async fn one_founder_that_is_held_back_keeps_a_new_cluster_at_the_older_protocol() {
+    let (mut hosts, list, _slot) = three().await;
+    // The first address of the sorted list founds the cluster.
+    let last = hosts.iter().map(Host::peer).max().unwrap();
+    for host in &mut hosts {
+        let version = if host.peer() == last { "18" } else { "19" };
+        host.start(&["--initial-cluster", &list, "--protocol-version-max", version]);
+    }
+    for host in &hosts {
+        host.ready().await;
+    }
+    assert_eq!(hosts[0].lines(&["status"]).await[0]["unfinished_upgrade"]["protocol"], 18);
+}
+
+#[tokio::test]
 async fn nodes_with_the_same_list_wait_for_each_other_and_replace_their_lost_disks() {
     let (mut hosts, list, _slot) = three().await;
     let flags = ["--initial-cluster", &list];
@@ -75,6 +90,7 @@ async fn nodes_with_the_same_list_wait_for_each_other_and_replace_their_lost_dis
     for host in &hosts {
         host.ready().await;
     }
+    assert!(hosts[0].lines(&["status"]).await[0]["unfinished_upgrade"].is_null());
     publish(&hosts[1]).await;
     let (cluster, _) = hosts[0].cluster().await;
     for host in &mut hosts {

@@ -89,5 +89,6 @@ mod traffic;
 mod transactions;
 mod types;
 mod unknown_outcomes;
+mod upgrade;
 mod users;
 mod webhooks;

@@ -190,7 +190,7 @@ async fn limits_of_delivery_and_history_change_while_they_are_used() {
     assert_eq!(cluster.lines(&pull).await.len(), 0);
     cluster.one(&set("max_in_flight=5")).await;
     // An ack wait holds for leases from then on.
-    cluster.one(&set("ack_wait=300ms")).await;
+    cluster.one(&set("ack_wait=300ms,redelivery_delay=0")).await;
     let third = cluster.lines(&pull).await;
     assert_eq!(crate::support::seqs(&third), [3, 4, 5].into());
     let words = ["pull", "jobs", "--name", "w", "--batch", "9", "--ack", "manual", "--wait", "20"];
@@ -277,7 +277,7 @@ async fn on_filter_error_is_a_property_like_any_other() {
     for (target, value, source) in [
         (&["--proxy", "p"][..], "deliver", "admin"),
         (&["--admin", "eu"], "dead_letter", "channel"),
-        (&[], "skip", "default"),
+        (&[], "dead_letter", "default"),
     ] {
         let unset = [&["qos", "set", "orders"], target, &["on_filter_error=inherit"]].concat();
         for report in [cluster.one(&unset).await, cluster.one(&get).await] {

@@ -152,7 +152,8 @@ impl Settler {
         self.settle(seqs, Verdict::Ack).await
     }
 
-    /// Reports a failed attempt, so that the events are redelivered after `delay`.
+    /// Reports a failed attempt, so that the events are redelivered after `delay`. With zero, they get the
+    /// proxy's pause, which doubles by default.
     ///
     /// # Errors
     /// As [`Settler::settle`].
@@ -174,8 +175,8 @@ impl Settler {
         self.queue(fail).await
     }
 
-    /// Like [`Settler::fail`], with the proxy's `redelivery_delay` and `redelivery_delay_max`. If it has
-    /// neither, the delay doubles from a second to a minute.
+    /// Like [`Settler::fail`], with the proxy's `redelivery_delay` and `redelivery_delay_max`. By
+    /// default, the delay doubles from a second to an hour.
     ///
     /// # Errors
     /// As [`Settler::settle`].

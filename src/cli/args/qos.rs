@@ -291,7 +291,7 @@ pub struct ProxyCreate {
     #[arg(long, value_name = "DURATION", value_parser = ack_wait)]
     pub ack_wait_ms: Option<u64>,
     /// Move an event to the dead-letter channel CHANNEL.dead after N failed deliveries; 0 means no
-    /// limit [default: inherited, else 0].
+    /// limit [default: inherited, else 25, or no limit if the proxy keeps an order].
     #[arg(long, value_name = "N")]
     pub max_deliveries: Option<u32>,
     /// Maximum number of unsettled events, over all clients of the consumer

@@ -103,7 +103,7 @@ pub struct ConsumerSettings {
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub ack_wait: Option<f64>,
     /// Move an event to the dead-letter channel CHANNEL.dead after N failed deliveries; 0 means no
-    /// limit [default: inherited, else 0].
+    /// limit [default: inherited, else 25, or no limit if the proxy keeps an order].
     #[arg(long, value_name = "N")]
     pub max_deliveries: Option<u32>,
     /// Maximum number of unsettled events, over all clients of the consumer
@@ -215,7 +215,7 @@ pub struct Nack {
     #[command(flatten)]
     pub token: Token,
     /// Delay before redelivery, in seconds or with a unit (500ms, 2m), at most 7d; 0 uses the
-    /// proxy's redelivery_delay.
+    /// proxy's pause, which by default doubles from a second to an hour.
     #[arg(long, default_value_t = 0.0, value_name = "DURATION", value_parser = seconds)]
     pub delay: f64,
     /// Why the attempt has failed. `jobs ls`, `explain` and the dead letter show it.

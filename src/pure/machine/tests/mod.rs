@@ -7,6 +7,7 @@ mod cancelled_jobs;
 mod capacity;
 mod codec;
 mod cron;
+mod defaults;
 mod duplicates;
 mod early_start;
 mod event_times;

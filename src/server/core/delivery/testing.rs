@@ -9,11 +9,12 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::cluster::{Changes, Cluster, Done};
-use crate::core::machine::{Batch, Command, Machine, Reply};
+use crate::core::machine::{Batch, Command, Machine, Reply, Target};
 use crate::support::env::testing::TestTime;
 use crate::support::env::{Runtime, Watch, WatchSender, watch};
 use crate::types::{
-    ChannelId, Code, Event, EventBytes, NodeId, Payload, PayloadKey, Rejection, Tenure, Timestamp,
+    ChannelId, Code, Event, EventBytes, NodeId, Payload, PayloadKey, QosKey, Rejection, Tenure,
+    Timestamp,
 };
 
 /// Applies every command at once, as an entry of its own.
@@ -65,6 +66,11 @@ impl FakeCluster {
         let machines = Mutex::new(machines);
         let cluster = FakeCluster(Arc::new(Inner { machines, tenure, tenures, changed, time }));
         cluster.begin_tenure();
+        // Tests of the mechanics want each failed delivery back at once, and set the limits that they need.
+        let keys = [QosKey::REDELIVERY_DELAY_MAX, QosKey::MAX_DELIVERIES, QosKey::ON_FILTER_ERROR];
+        let settings = keys.map(|key| (key, Some(0))).to_vec();
+        let target = Target::Channel(cluster.read(default_channel));
+        cluster.apply(Command::ChangeQos { target, settings });
         cluster
     }
 

@@ -47,7 +47,7 @@ async fn a_job_costs_one_log_entry_at_a_follower_and_a_repeat_is_harmless() {
 #[tokio::test]
 async fn a_pull_gets_what_its_settlement_frees_and_waits_for_nothing_else() {
     let cluster = cluster(1, &[]).await;
-    define(&cluster, "--qos order_by_key=true --qos ack_wait=1h").await;
+    define(&cluster, "--qos order_by_key=true,ack_wait=1h,redelivery_delay=0").await;
     run(&cluster, "pub jobs job --count 2 --key a").await;
     let http = &nodes(&cluster)[0];
     let second = next(http, 2, "ack", &first(http).await).await;

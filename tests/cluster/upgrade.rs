@@ -1,0 +1,77 @@
+//! A cluster keeps the protocol and the defaults of the release before until its upgrade is finished.
+
+use serde_json::{Value, json};
+
+use crate::support::{Cluster, both, cluster};
+
+async fn run(cluster: &Cluster, line: &str) -> Vec<Value> {
+    cluster.lines(&line.split(' ').collect::<Vec<_>>()).await
+}
+
+/// The effective values of some properties of the proxy `name`.
+async fn defaults(cluster: &Cluster, name: &str) -> Value {
+    let report = run(cluster, &format!("qos get default --proxy {name}")).await.remove(0);
+    let properties = report["properties"].as_array().unwrap();
+    let of =
+        |key| properties.iter().find(|line| line["property"] == key).unwrap()["effective"].clone();
+    json!(["max_deliveries", "redelivery_delay_max", "on_filter_error"].map(of))
+}
+
+async fn release(cluster: &mut Cluster, id: u64) {
+    let node = cluster.local.node(id).unwrap();
+    node.terminate().await.unwrap();
+    let at = node.extra.iter().position(|flag| flag == "--protocol-version-max").unwrap();
+    node.extra.drain(at..at + 2);
+    cluster.restart(id).await;
+}
+
+async fn refusal(cluster: &Cluster) -> String {
+    let output = cluster.run(&["cluster", "finish-upgrade", "--yes"]).await;
+    assert!(!output.status.success(), "{}", both(&output));
+    both(&output)
+}
+
+#[tokio::test]
+async fn an_upgrade_is_finished_only_by_the_command_and_when_all_nodes_speak_the_new_protocol() {
+    let mut cluster = cluster(3, &["--protocol-version-max", "18"]).await;
+    run(&cluster, "proxy create default old").await;
+    release(&mut cluster, 1).await;
+    release(&mut cluster, 2).await;
+    cluster.audit().await;
+    let said = refusal(&cluster).await;
+    assert!(said.contains("node 3 at") && said.contains("protocol_version_max"), "{said}");
+
+    release(&mut cluster, 3).await;
+    cluster.local.node(3).unwrap().kill().await.unwrap();
+    let said = refusal(&cluster).await;
+    assert!(said.contains("node 3 at") && said.contains("does not answer"), "{said}");
+
+    cluster.restart(3).await;
+    cluster.audit().await;
+    let status = both(&cluster.run(&["status"]).await);
+    assert!(status.contains("aqueduct cluster finish-upgrade"), "{status}");
+    assert_eq!(defaults(&cluster, "old").await, json!([0, 0, "skip"]));
+
+    for previous in [18, 19] {
+        let finished = run(&cluster, "cluster finish-upgrade").await.remove(0);
+        assert_eq!([&finished["previous_protocol"], &finished["protocol"]], [previous, 19]);
+    }
+    cluster.audit().await;
+    assert_eq!(cluster.status().await.unwrap()["unfinished_upgrade"], Value::Null);
+    assert_eq!(defaults(&cluster, "old").await, json!([0, 3_600_000, "dead_letter"]));
+    run(&cluster, "proxy create default new").await;
+    assert_eq!(defaults(&cluster, "new").await, json!([25, 3_600_000, "dead_letter"]));
+}
+
+#[tokio::test]
+async fn a_new_cluster_has_the_new_defaults_and_an_urgent_event_passes_a_backlog() {
+    let cluster = cluster(1, &[]).await;
+    assert_eq!(cluster.status().await.unwrap()["unfinished_upgrade"], Value::Null);
+    run(&cluster, "proxy create default w").await;
+    run(&cluster, "pub default --count 5").await;
+    let pull = "pull default --name w --batch 2 --wait 20 --ack manual";
+    let seqs = |events: Vec<Value>| json!(events.iter().map(|it| &it["seq"]).collect::<Vec<_>>());
+    assert_eq!(seqs(run(&cluster, pull).await), json!([1, 2]));
+    run(&cluster, "pub default urgent --priority 1").await;
+    assert_eq!(seqs(run(&cluster, pull).await), json!([6, 3]));
+}
