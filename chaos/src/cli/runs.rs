@@ -32,8 +32,8 @@ pub struct CommonArgs {
     /// The aqueduct binary to test
     #[arg(long, value_name = "FILE", env = "AQUEDUCT_BINARY")]
     pub binary: Option<PathBuf>,
-    /// A second binary, to test an upgrade and the way back: each rolling restart moves the nodes to
-    /// the other one
+    /// A newer binary, to test an upgrade and the way back: until the upgrade is finished, each rolling
+    /// restart moves the nodes to the other one
     #[arg(long, value_name = "FILE")]
     pub next_binary: Option<PathBuf>,
     /// Keep the nodes' data even if the run passes

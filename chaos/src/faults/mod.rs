@@ -24,6 +24,7 @@ pub mod damage;
 pub mod disk_full;
 pub mod failing_sync;
 pub mod failover;
+pub mod finish_upgrade;
 pub mod flip;
 pub mod flood;
 pub mod frames;
@@ -165,6 +166,7 @@ faults! {
     DiskFull(disk_full),
     FailingSync(failing_sync),
     Failover(failover),
+    FinishUpgrade(finish_upgrade),
     Flip(flip),
     Flood(flood),
     Frames(frames),

@@ -26,6 +26,10 @@ impl Inject for RollingRestart {
             let state = scene.testbed.restart(*id).await?;
             ensure!(state == State::Ready, "node {id} is {state:?} after an orderly restart");
             scene.testbed.voters(targets.len()).await?;
+            // Nodes of both builds must reach the same state from one log.
+            if scene.testbed.options().next_binary.is_some() {
+                scene.testbed.command(&["audit"]).await?;
+            }
         }
         Ok(begun)
     }

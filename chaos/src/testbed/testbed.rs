@@ -248,6 +248,11 @@ impl Testbed {
         }
     }
 
+    /// From here on, [`Testbed::swap_builds`] changes nothing.
+    pub fn keep_build(&mut self) {
+        self.options.next_binary = None;
+    }
+
     /// Adds lines of TOML to the settings with which nodes start from now on.
     pub(crate) fn add_settings(&mut self, lines: &str) {
         self.options.node_config += lines;

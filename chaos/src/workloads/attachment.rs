@@ -29,7 +29,10 @@ pub fn subscription(filter: Option<&Predicate>) -> Subscription {
 impl Attachment {
     /// Creates the consumer as `spec` says, and attaches.
     pub async fn create(client: &Client, spec: &ConsumerSpec) -> Result<Attachment, Rejection> {
-        let mut qos = Qos::default();
+        // The invariants begin with these values, whichever defaults the cluster's protocol level has.
+        let keys = [QosKey::ON_FILTER_ERROR, QosKey::REDELIVERY_DELAY_MAX];
+        let mut qos = Qos::from(keys.map(|key| (key, 0)));
+        qos.set(QosKey::ORDER_POLICY, QosKey::ORDER_POLICY.parse_value("fifo").unwrap_or(None));
         qos.apply(&changes(&spec.qos)?);
         Attachment::attach(client, spec, qos, subscription(spec.filter.as_ref())).await
     }

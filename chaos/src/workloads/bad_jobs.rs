@@ -56,7 +56,11 @@ pub async fn prepare(actor: &Actor, admin: &Admin) -> Result<()> {
 
 async fn attach(client: &Client, kind: &str, max_deliveries: i64) -> Result<Puller> {
     // No fault lasts as long as a lease.
-    let qos = Qos::from([(QosKey::ACK_WAIT, 30_000), (QosKey::MAX_DELIVERIES, max_deliveries)]);
+    let qos = Qos::from([
+        (QosKey::ACK_WAIT, 30_000),
+        (QosKey::MAX_DELIVERIES, max_deliveries),
+        (QosKey::REDELIVERY_DELAY_MAX, 0),
+    ]);
     let options = SubscribeOptions { qos, ..SubscribeOptions::durable(Name::new(kind)?) };
     Ok(client.puller(Name::new(kind)?, options).await?)
 }

@@ -126,7 +126,7 @@ impl<N: Net, E: Runtime, H: Control> Operator<N, E, H> {
 /// Draws a random QoS change.
 fn draw(rng: &mut fastrand::Rng) -> QosProperties {
     let choices: &[(&str, &[&str])] = &[
-        ("order_policy", &["fifo", "priority", "deadline", "inherit"]),
+        ("order_policy", &["fifo", "priority", "deadline", "fifo"]),
         ("order_policy", &["fifo", "priority", "deadline", "priority"]),
         ("order_policy", &["priority", "deadline", "priority", "deadline"]),
         ("max_events_per_consumer", &["inherit", "20", "60", "200"]),

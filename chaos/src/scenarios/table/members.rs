@@ -5,6 +5,7 @@ use super::{BUSY_SNAPSHOTS, DEFAULT, PLAIN};
 use crate::faults::Fault;
 use crate::faults::backup::Backup;
 use crate::faults::clock::Clock;
+use crate::faults::finish_upgrade::FinishUpgrade;
 use crate::faults::flood::Flood;
 use crate::faults::frames::Frames;
 use crate::faults::membership::{Change, Membership};
@@ -41,10 +42,12 @@ pub const ALL: &[Scenario] = &[
                  notices more than a pause",
         testbed: BUSY_SNAPSHOTS,
         plan: |_| {
-            Plan::of(Span::ms(1_000, 2_000), [(Fault::RollingRestart(RollingRestart {}), NOW)])
+            // With two builds: to the newer one, back, to the newer one again, and on with it.
+            let restart = || (Fault::RollingRestart(RollingRestart {}), NOW);
+            let finish = (Fault::FinishUpgrade(FinishUpgrade {}), NOW);
+            Plan::of(Span::ms(1_000, 2_000), [restart(), restart(), restart(), finish, restart()])
         },
-        // With two builds, the second restart is the way back.
-        required: &[("fault:rolling_restart", 2)],
+        required: &[("fault:rolling_restart", 4), ("fault:finish_upgrade", 1)],
         ..DEFAULT
     },
     Scenario {
