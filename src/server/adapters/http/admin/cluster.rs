@@ -12,8 +12,7 @@ use crate::adapters::http::{Api, ApiError, Caller, ReadingCaller};
 use crate::types::{Code, NodeId, parse};
 use crate::wire::admin::{
     Answer, Audit, ClusterInfo, ClusterRelease, Members, NodeReport, StatusReport, TimeChange,
-    Transferred,
-    UpgradeFinished,
+    Transferred, UpgradeFinished,
 };
 
 pub fn routes() -> OpenApiRouter<Api> {

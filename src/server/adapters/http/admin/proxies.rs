@@ -23,8 +23,8 @@ use crate::support::reports::{
     FilterFields, other_qos, other_subscription, start_warnings, state_text,
 };
 use crate::types::{
-    Code, Level, Name, PropertyValues, ProxyActivity, Qos, QosKey, Rejection, Side, Start, Subscription,
-    TypePattern,
+    Code, Level, Name, PropertyValues, ProxyActivity, Qos, QosKey, Rejection, Side, Start,
+    Subscription, TypePattern,
 };
 use crate::wire::admin::{
     AdminServiceRequest, Answer, ChannelReport, ProxyBacklog, ProxyCreated, ProxyMoved,
