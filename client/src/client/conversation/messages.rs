@@ -10,7 +10,7 @@ use super::lane::{Lane, LaneOutput};
 use super::{Conversation, Key, LaneIdentity, RequestPurpose};
 use crate::client::ConnectionEvent;
 use crate::types::{Code, Rejection, limits};
-use crate::wire::features::UNSET_START;
+use crate::wire::all::features::UNSET_START;
 use crate::wire::{
     Attach, AttachTarget, Attached, ClientMessage, CloseLane, Closed, Deliver, Detach,
     ExpiredOnArrival, Failed, Gap, LaneOpened, OpenLane, Poll, Polled, Publish, PublishAck,
