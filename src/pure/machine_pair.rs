@@ -84,7 +84,7 @@ impl StateView for MachinePair<'_> {
     }
 
     fn is_pending(&self, proxy: ProxyId, seq: Seq) -> bool {
-        self.next_unsettled(proxy, seq) == Some(seq)
+        self.of_proxy(proxy).is_live(proxy, seq)
     }
 
     fn pending(&self, proxy: ProxyId) -> u64 {

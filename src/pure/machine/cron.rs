@@ -157,7 +157,7 @@ impl Machine {
                 channel.slot(seq).filter(|slot| slot.waiting > 0)?;
             }
             let mut proxies = self.proxies(channel.id());
-            Some((seq, proxies.find(|proxy| counts(proxy) && self.is_pending(proxy.id(), seq))?))
+            Some((seq, proxies.find(|proxy| counts(proxy) && self.is_live(proxy.id(), seq))?))
         })
     }
 

@@ -97,8 +97,13 @@ impl Machine {
         })
     }
 
+    /// Whether an event is pending for the proxy, and not spent.
+    pub fn is_live(&self, proxy: ProxyId, seq: Seq) -> bool {
+        self.is_pending(proxy, seq) && self.proxy(proxy).is_some_and(|of| !of.spent.contains(seq))
+    }
+
     /// Like [`Machine::next_unsettled`], without spent jobs.
-    pub(crate) fn next_live(&self, proxy: ProxyId, from: Seq) -> Option<Seq> {
+    pub fn next_live(&self, proxy: ProxyId, from: Seq) -> Option<Seq> {
         let proxy = self.proxy(proxy)?;
         let next = self.channel(proxy.channel())?.next_seq();
         proxy.spent.next_live(&proxy.settled, from).filter(|seq| *seq < next)

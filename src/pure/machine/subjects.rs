@@ -51,7 +51,7 @@ impl Machine {
             // Each set skips ahead in the other, so the smaller one bounds the work.
             loop {
                 let found = channel.slots.subjects.last_in(subject, 0..=upto)?;
-                upto = self.last_unsettled(proxy, found)?;
+                upto = self.last_live(proxy, found)?;
                 if upto == found {
                     return Some(found);
                 }
@@ -67,9 +67,9 @@ impl Machine {
             let subject = channel.slots.subjects.order.get(older).and_then(Record::subject)?;
             let mut found = *seq;
             loop {
-                let from = self.next_unsettled(proxy, found.checked_add(1)?)?;
+                let from = self.next_live(proxy, found.checked_add(1)?)?;
                 found = channel.slots.subjects.first_in(subject, from..=Seq::MAX)?;
-                if self.is_pending(proxy, found) && channel.subject_superseded_by(found).is_some() {
+                if self.is_live(proxy, found) && channel.subject_superseded_by(found).is_some() {
                     return Some(found);
                 }
             }
@@ -77,11 +77,11 @@ impl Machine {
         successors(after(&older), after)
     }
 
-    /// The ledger's check: obsolete events are pending, and a cancelled event is settled or obsolete.
+    /// The ledger's check: obsolete events are pending, and a cancelled event is settled, spent or obsolete.
     pub(super) fn check_obsolete(&self, channel: &Channel, proxy: &Proxy) -> Result<(), String> {
         let runs = channel.slots.subjects.cancelled().runs().chain(proxy.obsolete.iter());
         for seq in runs.flat_map(|run| run.first..=run.last) {
-            if self.is_pending(proxy.id(), seq) != proxy.obsolete.contains(seq) {
+            if self.is_live(proxy.id(), seq) != proxy.obsolete.contains(seq) {
                 return Err(format!(
                     "proxy {}: event {seq} is cancelled but deliverable, or obsolete but settled",
                     proxy.id()

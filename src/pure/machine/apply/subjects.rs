@@ -80,9 +80,8 @@ impl Machine {
     }
 
     fn make_obsolete(&mut self, id: ProxyId, seq: Seq) {
-        if self.is_pending(id, seq)
+        if self.is_live(id, seq)
             && let Some(proxy) = self.proxies.get_mut(&id)
-            && !proxy.spent.contains(seq)
         {
             Arc::make_mut(proxy).obsolete.insert(seq);
             self.touched.insert(proxy.channel());
@@ -98,7 +97,7 @@ impl Machine {
         let mut superseded = BTreeSet::new();
         for range in settled.iter() {
             let mut from = range.first;
-            while let Some(newer) = self.next_unsettled(id, from).filter(|seq| *seq <= range.last) {
+            while let Some(newer) = self.next_live(id, from).filter(|seq| *seq <= range.last) {
                 for seq in self.superseded_by(id, newer) {
                     if !superseded.insert(seq) {
                         break;
@@ -113,9 +112,7 @@ impl Machine {
     /// Marks a superseded event at the proxies that are known to select the newer one.
     fn supersede_late(&mut self, id: ChannelId, late: &LateEvent) {
         let selects = |proxy: &&Proxy| match proxy.content_filter() {
-            Some(filter) => {
-                late.newer < filter.watermark && self.is_pending(proxy.id(), late.newer)
-            }
+            Some(filter) => late.newer < filter.watermark && self.is_live(proxy.id(), late.newer),
             None => {
                 proxy.start_seq() <= late.newer
                     && proxy.selection.interest.wants(late.newer_type.borrow())

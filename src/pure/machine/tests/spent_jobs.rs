@@ -2,6 +2,7 @@
 
 use super::filters::{PROXY, World};
 use super::pages::{Records, seal};
+use super::subjects::{KEEP_LATEST, cancel_pending, event, publish, world_with};
 use crate::machine::{
     Channel, Command, DeadLetterEffect, FilterResults, Machine, ReplayTo, Reply, Settle,
     SettlePart, Target,
@@ -197,4 +198,16 @@ fn a_spent_job_in_a_sealed_page_asks_for_it_only_when_there_is_room() {
     assert_eq!(Vec::from_iter(world.machine.pages_of_spent_jobs()), [(CHANNEL, 11)]);
     world.apply(records.load(&world.machine, (CHANNEL, 11))).unwrap();
     assert_eq!(counts(&mut world), [10, 2, 0]);
+}
+
+#[test]
+fn a_spent_job_whose_subject_is_cancelled_stays_spent_through_a_restart() {
+    let mut world = world_with(&[KEEP_LATEST]);
+    world.apply(Command::BeginProtocol19).unwrap();
+    publish(&mut world, &Vec::from_iter((1..=12).map(|seq| event(&seq.to_string(), 0))));
+    settle(&mut world, PROXY, range(1, 12), Outcome::DeadLettered);
+    let before = counts(&mut world);
+    assert!(world.proxy().spent().contains(12));
+    cancel_pending(&mut world, "12");
+    assert_eq!(counts(&mut world), before);
 }

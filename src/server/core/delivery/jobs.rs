@@ -79,6 +79,9 @@ pub fn committed_cancellation(
     seq: Seq,
     was: JobStage,
 ) -> Result<CancelledJob, Rejection> {
+    if proxy.spent().contains(seq) {
+        return Ok(CancelledJob::new(seq, JobStage::Ended, Some(Outcome::DeadLettered)));
+    }
     if machine.is_pending(proxy.id(), seq) {
         let message = format!("event {seq} is still pending: the proxy changed meanwhile");
         return Err(Rejection::new(Code::Overloaded, message).hint("try again"));

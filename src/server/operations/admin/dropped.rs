@@ -52,8 +52,7 @@ impl Backlogs {
         self.0.iter().any(|(id, backlog)| {
             let machine = state.of_proxy(*id);
             let filter = machine.proxy(*id).and_then(Proxy::content_filter);
-            let unevaluated =
-                filter.and_then(|filter| machine.next_unsettled(*id, filter.watermark));
+            let unevaluated = filter.and_then(|filter| machine.next_live(*id, filter.watermark));
             unevaluated.is_some_and(|seq| seq < backlog.end)
                 || dispatcher.is_dropping(*id, backlog.end)
         })

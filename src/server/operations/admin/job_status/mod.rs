@@ -72,7 +72,7 @@ impl AdminContext {
     fn is_pending(&self, place: Place<'_>, seq: Seq) -> Result<bool, Rejection> {
         self.leadership().tenure.ok_or_else(no_longer_leader)?;
         self.read_proxy(place.channel, place.proxy, |machine, _, proxy| {
-            Ok(machine.is_pending(proxy.id(), seq))
+            Ok(machine.is_live(proxy.id(), seq))
         })
     }
 
