@@ -71,7 +71,7 @@ fn kept_history(channel: &Channel) -> Vec<QosSetting> {
     // A new cluster has `default` too.
     let is_unused = *channel.name() == Name::default_channel() && channel.accepted() == 0;
     let would_wait = channel.is_ordinary()
-        && channel.proxies.is_empty()
+        && !channel.has_named_proxy()
         && QosKey::KEEP_LAST.resolve(&[qos]) == 0
         && !is_unused;
     let has_limits =

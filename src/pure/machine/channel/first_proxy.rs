@@ -54,7 +54,8 @@ impl Channel {
         first.unwrap_or(self.next_seq())
     }
 
-    fn has_named_proxy(&self) -> bool {
+    /// Whether it has a proxy other than private ones.
+    pub(in crate::machine) fn has_named_proxy(&self) -> bool {
         self.proxies.keys().any(|name| !name.is_own())
     }
 
