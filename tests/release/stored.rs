@@ -193,7 +193,7 @@ async fn a_released_data_directory_recovers_whole() {
 /// `scripts/level-samples` made these with 0.6.0. The machine's own tests compare the state hashes of their logs.
 #[tokio::test]
 async fn a_data_directory_of_each_old_level_opens_whole() {
-    for level in 12..=17 {
+    for level in 12..=18 {
         let sample = unpack(&format!("level-{level}"));
         let node = Node::start(&sample.path().join("data"), &[]).await;
         let commands = assert_transcript(sample.path(), &node, ProxyIds::Kept).await;

@@ -67,7 +67,7 @@ impl Sample {
 
 #[test]
 fn a_log_of_each_old_level_gives_the_states_of_its_release() {
-    for level in 12..=17 {
+    for level in 12..=18 {
         let sample = Sample::of_level(level);
         let levels = sample.replay().unwrap_or_else(|why| panic!("level {level}: {why}"));
         assert_eq!(levels.len(), sample.hashes.len(), "level {level}");
