@@ -54,7 +54,7 @@ func (w *worker) process(t *task) {
 	out.mu.Unlock()
 	t.isEnding.Store(true)
 	v := w.decide(t, err, interruption)
-	isStep := v.action == "ack" && (len(out.events) > 0 || w.results != nil)
+	isStep := v.action == "ack" && (len(out.events) > 0 || t.results != nil)
 	w.locked(func() {
 		w.busy--
 		if v.action == "ack" && !isStep && w.carries && len(w.acks) < eventsMax {
@@ -72,8 +72,8 @@ func (w *worker) process(t *task) {
 	}
 	limit := int(w.maxDeliveries.Load())
 	mayBeDead := v.action == "give_up" || v.action == "nack" && limit > 0 && t.Delivery >= limit
-	if w.settle(t, v) && mayBeDead && w.results != nil {
-		w.results.storeFailure(Accepted{Channel: w.channel, ID: id, Seq: t.Seq})
+	if w.settle(t, v) && mayBeDead && t.results != nil {
+		t.results.storeFailure(Accepted{Channel: w.channel, ID: id, Seq: t.Seq})
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -25,7 +26,8 @@ import (
 type Config struct {
 	_ struct{}
 	// URLs are the http addresses of all nodes, or that of a load balancer.
-	// An entry may list several, separated by commas.
+	// An entry may list several, separated by commas. One without a scheme uses TLS with CAFile or TLS,
+	// and beyond loopback also with a Token.
 	URLs []string
 	// Token is a user's token.
 	Token string
@@ -92,6 +94,9 @@ func NewClient(config Config) (*Client, error) {
 		}
 	}
 	for i, text := range strings.Fields(strings.ReplaceAll(strings.Join(config.URLs, " "), ",", " ")) {
+		if !strings.Contains(text, "://") {
+			text = schemeOf(text, c.token != "", config.CAFile != "" || config.TLS != nil) + text
+		}
 		u, err := url.Parse(text)
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" {
 			return nil, fmt.Errorf("aqueduct: URL %d must be like http://HOST:7403, without credentials or a query", i+1)
@@ -111,6 +116,19 @@ func NewClient(config Config) (*Client, error) {
 	c.life, c.end = context.WithCancelCause(context.Background())
 	c.publishes = batcher[[]byte, Accepted]{senders: 2, send: c.sendEvents}
 	return c, nil
+}
+
+// schemeOf completes an address. A token crosses a network in clear only after http://.
+func schemeOf(address string, hasToken, hasTLS bool) string {
+	isLocal := false
+	if u, err := url.Parse("//" + address); err == nil {
+		ip := net.ParseIP(u.Hostname())
+		isLocal = ip.IsLoopback() || ip.IsUnspecified() || strings.HasSuffix("."+strings.TrimSuffix(u.Hostname(), "."), ".localhost")
+	}
+	if hasTLS || hasToken && !isLocal {
+		return "https://"
+	}
+	return "http://"
 }
 
 // Close ends all calls with [ErrClosed], and closes the connections.

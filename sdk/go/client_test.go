@@ -26,7 +26,7 @@ func mock(t *testing.T, handler http.HandlerFunc) string {
 func TestBadInputIsRefused(t *testing.T) {
 	for text, config := range map[string]Config{
 		"URLs is empty":     {},
-		"must be like http": {URLs: []string{"127.0.0.1:7403"}},
+		"must be like http": {URLs: []string{"tcp://127.0.0.1:7403"}},
 		"CAFile":            {CAFile: "go.mod"},
 		"Token":             {Token: "a\nb"},
 	} {
@@ -46,6 +46,16 @@ func TestBadInputIsRefused(t *testing.T) {
 		says(t, job.Publish(background, "c", 1, options), text)
 	}
 	equal(t, len(job.Published()), 0)
+}
+
+func TestATokenCrossesANetworkInClearOnlyAfterHTTP(t *testing.T) {
+	for address, want := range map[string]string{
+		"node1:7403": "https://node1:7403", "http://node1:7403": "http://node1:7403",
+		"127.0.0.1:7403": "http://127.0.0.1:7403", "[::1]:7403": "http://[::1]:7403", "localhost:7403": "http://localhost:7403",
+	} {
+		equal(t, must(NewClient(Config{URLs: []string{address}, Token: "secret"})).nodes[0].url, want)
+	}
+	equal(t, must(NewClient(Config{URLs: []string{"node1:7403"}})).nodes[0].url, "http://node1:7403")
 }
 
 func TestAStreamThatNeverBeganSaysWhy(t *testing.T) {

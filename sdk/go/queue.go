@@ -18,8 +18,11 @@ type QueueOptions struct {
 	QoS QoS
 	// ChannelQoS has properties of the channel.
 	ChannelQoS QoS
-	// Update changes the given settings if they differ. Without it, a difference is only logged.
+	// Update changes a property for which somebody has chosen another value. Otherwise Work then fails,
+	// and NewQueue logs the difference. A property without a chosen value is always set.
 	Update bool
+	// AcceptLosses lets a change lose events. Otherwise such a change is refused.
+	AcceptLosses bool
 }
 
 // Queue is a job queue: a channel with the proxy "workers". Its jobs have data of the type T. Goroutines may share it.
@@ -28,6 +31,7 @@ type Queue[T any] struct {
 	name, results string
 	parts         []queuePart
 	update        bool
+	acceptLosses  bool
 }
 
 // queuePart is a channel or the proxy of a queue.
@@ -47,7 +51,7 @@ func NewQueue[T any](ctx context.Context, client *Client, name string, options *
 	// A proxy's own default would hide what the program has given for the channel.
 	maps.DeleteFunc(defaults, func(name string, _ any) bool { return o.ChannelQoS[name] != nil })
 	proxy := proxyPath(name, queueProxy)
-	q := &Queue[T]{client: client, name: name, update: o.Update, parts: []queuePart{
+	q := &Queue[T]{client: client, name: name, update: o.Update, acceptLosses: o.AcceptLosses, parts: []queuePart{
 		{path: channelPath(name), report: channelPath(name) + "/qos", qos: maps.Clone(o.ChannelQoS)},
 		{path: proxy, report: proxy, start: "all", qos: maps.Clone(o.QoS), defaults: defaults},
 	}}
@@ -58,13 +62,13 @@ func NewQueue[T any](ctx context.Context, client *Client, name string, options *
 			qos: QoS{"keep_last": true, "keep_last_age": o.KeepResults}, defaults: QoS{"history_events": 0},
 		})
 	}
-	if e := q.ensure(ctx, client.call); e != nil {
+	if e := q.ensure(ctx, client.call, false); e != nil {
 		return nil, e
 	}
 	return q, nil
 }
 
-func (q *Queue[T]) ensure(ctx context.Context, call caller) *Error {
+func (q *Queue[T]) ensure(ctx context.Context, call caller, isWorker bool) *Error {
 	for _, p := range q.parts {
 		_, e := call.report(ctx, p.report)
 		if e.has(403) {
@@ -84,17 +88,52 @@ func (q *Queue[T]) ensure(ctx context.Context, call caller) *Error {
 			}
 		}
 		if e == nil && len(p.qos) > 0 {
-			e = call.ensure(ctx, p.path, ProxyOptions{QoS: p.qos, Start: p.start, Update: q.update})
-			if e.has(403, 409) {
-				q.client.warn(fmt.Sprintf("the queue %q keeps its present settings: %s", q.name, e.Message),
-					"hint", "to change them, give it Update, as a user with the right manage")
-				continue
-			}
+			e = q.apply(ctx, call, p, isWorker)
 		}
 		if e != nil {
 			return e
 		}
 	}
+	return nil
+}
+
+// apply gives an existing part its properties. If somebody has chosen another value, only a worker fails,
+// because a refused job could be lost.
+func (q *Queue[T]) apply(ctx context.Context, call caller, p queuePart, isWorker bool) *Error {
+	ensure := func(qos QoS, update bool) *Error {
+		return call.ensure(ctx, p.path, ProxyOptions{QoS: qos, Start: p.start, Update: update, AcceptLosses: q.acceptLosses})
+	}
+	if e := ensure(p.qos, q.update); !e.has(403, 409) || q.update && (isWorker || e.has(409)) {
+		return e
+	}
+	stored, e := call.report(ctx, p.report)
+	if e != nil {
+		return e
+	}
+	chosen := map[string]bool{}
+	for _, of := range stored.Properties {
+		chosen[plainName(of.Property)] = of.Own != nil
+	}
+	for name, value := range p.defaults {
+		if e := ensure(QoS{name: value}, false); e == nil {
+			delete(chosen, plainName(name)) // It only has the default of a new queue.
+		} else if !e.has(403, 409) {
+			return e
+		}
+	}
+	unchosen := maps.Clone(p.qos)
+	maps.DeleteFunc(unchosen, func(name string, _ any) bool { return chosen[plainName(name)] })
+	if e := ensure(unchosen, true); e != nil {
+		return e
+	}
+	if e = ensure(p.qos, false); !e.has(403, 409) {
+		return e
+	}
+	e.Hint = "give the present values or none, or Update as a user with the right manage"
+	if isWorker {
+		return e
+	}
+	q.client.warn(fmt.Sprintf("the queue %q keeps its present settings: %s", q.name, e.Message), "hint", e.Hint)
 	return nil
 }
 
@@ -105,7 +144,7 @@ func guarded[T, R any](ctx context.Context, q *Queue[T], call func() (R, error))
 	if !errors.As(err, &e) || e.Code != "unknown_channel" || e.isUnknown {
 		return result, err
 	}
-	if e := q.ensure(ctx, q.client.call); e != nil {
+	if e := q.ensure(ctx, q.client.call, false); e != nil {
 		return result, e
 	}
 	return call()
@@ -128,20 +167,19 @@ func (q *Queue[T]) EnqueueBatch(ctx context.Context, jobs []Message[T]) ([]Accep
 	return guarded(ctx, q, func() ([]Accepted, error) { return q.client.PublishBatch(ctx, q.name, messages) })
 }
 
-// Work runs the queue's jobs, as the function [Work] does.
+// Work runs the queue's jobs, as the function [Work] does. It stores their results whenever the channel
+// NAME.results exists.
 func (q *Queue[T]) Work(ctx context.Context, handler Handler[T], options *WorkOptions) error {
 	if handler == nil {
 		return errors.New("aqueduct: the handler is nil")
 	}
 	o := *or(options, &WorkOptions{})
-	o.JobTimeout = or(o.JobTimeout, queueJobTimeout)
 	o.StopTimeout = or(o.StopTimeout, queueStopTimeout)
 	w := &worker{client: q.client, channel: q.name, proxy: queueProxy, handle: handler.run, isOfQueue: true}
-	e := q.ensure(ctx, q.client.insist)
+	e := q.ensure(ctx, q.client.insist, true)
 	if e == nil && q.results != "" {
-		w.results = newResultWriter(q.client, q.results)
+		e = w.keepResults(ctx)
 		defer w.results.cancel(nil)
-		e = w.results.check(ctx)
 	}
 	if ctx.Err() != nil {
 		return nil

@@ -109,7 +109,7 @@ func TestACancellationReachesTheHandler(t *testing.T) {
 	says(t, err, "not of the queue")
 }
 
-func TestAFullChannelOfResultsHoldsNoJobBack(t *testing.T) {
+func TestAJobWaitsForRoomForItsResult(t *testing.T) {
 	t.Parallel()
 	r := connect(t)
 	q := queueOf[int](r, nil)
@@ -119,8 +119,44 @@ func TestAFullChannelOfResultsHoldsNoJobBack(t *testing.T) {
 		return job.Publish(ctx, r.name+"-next", job.Data, nil)
 	})
 	check(q.Result(r.ctx, must(q.Enqueue(r.ctx, 1, nil)), nil))
-	is(t, q.Result(r.ctx, must(q.Enqueue(r.ctx, 2, nil)), nil), ErrNotFound)
+	job := must(q.Enqueue(r.ctx, 2, nil))
+	until(t, "the job waits", func() bool { return strings.Contains(r.logged.String(), "wait for room") })
+	equal(t, must(q.Backlog(r.ctx)), Backlog{Leased: 1})
+	check(r.EnsureChannel(r.ctx, r.name+".results", &ChannelOptions{QoS: QoS{"max_subjects": 2}, Update: true}))
+	check(q.Result(r.ctx, job, nil))
 	equal(t, len(r.history(r.name+"-next")), 2)
+}
+
+func TestAWorkerStoresResultsAsSoonAsItsQueueKeepsThem(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	plain := must(NewQueue[int](r.ctx, r.Client, r.name, nil))
+	work(r, plain, nil, func(_ context.Context, job *Job[int]) error {
+		job.SetResult(job.Data)
+		return nil
+	})
+	early := must(plain.Enqueue(r.ctx, 1, nil))
+	until(t, "the job is done", func() bool { return must(plain.Backlog(r.ctx)) == Backlog{} })
+	q := queueOf[int](r, nil)
+	var result int
+	check(q.Result(r.ctx, must(q.Enqueue(r.ctx, 2, nil)), &result))
+	equal(t, result, 2)
+	is(t, q.Result(r.ctx, early, nil), ErrNotFound)
+}
+
+func TestAChangeThatLosesJobsNeedsAUnitAndConsent(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[int](r, nil)
+	must(q.EnqueueBatch(r.ctx, make([]Message[int], 3)))
+	says(t, r.EnsureChannel(r.ctx, r.name, &ChannelOptions{QoS: QoS{"timeout": 60}, Update: true}), "has no unit")
+	limited := &QueueOptions{QoS: QoS{"max_events_per_consumer": 1}, Update: true}
+	_, err := NewQueue[int](r.ctx, r.Client, r.name, limited)
+	says(t, err, "consent")
+	equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 3})
+	limited.AcceptLosses = true
+	must(NewQueue[int](r.ctx, r.Client, r.name, limited))
+	check(r.EnsureProxy(r.ctx, r.name, queueProxy, &ProxyOptions{QoS: limited.QoS}))
 }
 
 func TestAHandlerLearnsOfALostLeaseAndItsJobRunsAgain(t *testing.T) {
@@ -200,12 +236,14 @@ func TestAQueueKeepsItsSettingsAndComesBackWhenRemoved(t *testing.T) {
 	t.Parallel()
 	r := connect(t)
 	queueOf[int](r, nil)
+	queueOf[int](r, QoS{"max_deliveries": 5}) // Nobody had chosen 25.
 	q := queueOf[int](r, QoS{"max_deliveries": 3})
 	limit := func() int {
 		proxy, _ := caller(r.call).report(r.ctx, proxyPath(r.name, queueProxy))
 		return proxy.MaxDeliveries
 	}
-	equal(t, []any{limit(), strings.Contains(r.logged.String(), "keeps its present settings")}, []any{25, true})
+	equal(t, []any{limit(), strings.Contains(r.logged.String(), "keeps its present settings")}, []any{5, true})
+	says(t, q.Work(r.ctx, func(context.Context, *Job[int]) error { return nil }, nil), "Update")
 	plain := must(NewQueue[int](r.ctx, r.Client, r.name, &QueueOptions{QoS: QoS{"max_deliveries": 4}, Update: true}))
 	equal(t, limit(), 4)
 	r.remove(channelPath(r.name))
@@ -215,7 +253,7 @@ func TestAQueueKeepsItsSettingsAndComesBackWhenRemoved(t *testing.T) {
 	defer cancel()
 	is(t, q.Result(hasty, job, nil), context.DeadlineExceeded)
 	check(plain.Work(r.ctx, func(context.Context, *Job[int]) error { return nil }, &WorkOptions{UntilEmpty: true}))
-	is(t, q.Result(r.ctx, job, nil), ErrNotFound)
+	check(q.Result(r.ctx, job, nil))
 	says(t, plain.Result(r.ctx, job, nil), "give it KeepResults")
 }
 

@@ -15,7 +15,7 @@ import (
 
 const backgroundMax = 10_000
 
-// resultWriter writes to a worker's channel of results, without ever holding up a job.
+// resultWriter writes to a worker's channel of results. No job waits for its progress or its failure.
 type resultWriter struct {
 	client   *Client
 	channel  string
@@ -32,6 +32,12 @@ func newResultWriter(client *Client, channel string) *resultWriter {
 	r.explains = make(chan struct{}, 16)
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
 	return r
+}
+
+// keepResults makes the worker of a queue store the results of the jobs that it starts from now on.
+func (w *worker) keepResults(ctx context.Context) *Error {
+	w.results = newResultWriter(w.client, w.channel+".results")
+	return w.results.check(ctx)
 }
 
 // identity is a node's report on the caller.
@@ -112,7 +118,7 @@ func (r *resultWriter) encode(ctx context.Context, eventType string, job Accepte
 
 // progressOf returns a function that sends the latest value, one at a time and at most once a second.
 func (w *worker) progressOf(t *task, out *output) func(any) {
-	r := w.results
+	r := t.results
 	if r == nil {
 		return func(any) {
 			w.warnOnce.Do(func() { w.client.log.Warn("the progress of jobs is not kept", "hint", "use a queue with KeepResults") })

@@ -11,7 +11,7 @@ import (
 
 const (
 	queueProxy        = "workers"
-	queueJobTimeout   = 30 * time.Minute
+	defaultJobTimeout = 30 * time.Minute
 	queueStopTimeout  = 25 * time.Second
 	interruptionGrace = 3 * time.Second
 	lastPullTimeout   = 5 * time.Second

@@ -86,7 +86,7 @@ func TestTheRulesFollowTheSharedCases(t *testing.T) {
 	var queue object
 	check(json.Unmarshal(lists["queue"], &queue))
 	equal(t, string(jsonOf(queue)), string(jsonOf(object{
-		"proxy": queueProxy, "qos": queueQoS(), "job_timeout": queueJobTimeout.Seconds(),
+		"proxy": queueProxy, "qos": queueQoS(), "job_timeout": defaultJobTimeout.Seconds(),
 		"stop_timeout": queueStopTimeout.Seconds(), "interruption_grace": interruptionGrace.Seconds(),
 		"last_pull_timeout": lastPullTimeout.Seconds(),
 	})))

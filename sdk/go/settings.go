@@ -3,6 +3,8 @@ package aqueduct
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -18,6 +20,8 @@ type ChannelOptions struct {
 	QoS QoS
 	// Update changes the given settings if they differ. The others stay.
 	Update bool
+	// AcceptLosses lets a change lose events. Otherwise such a change is refused.
+	AcceptLosses bool
 }
 
 // ProxyOptions are the settings of a durable consumer.
@@ -25,7 +29,8 @@ type ProxyOptions struct {
 	_ struct{}
 	// QoS has the proxy's properties.
 	QoS QoS
-	// Start is where a new proxy starts: "new" (the default), "all", "seq:17", "-2h", "last:100" or a timestamp.
+	// Start is where a new proxy starts: "new", "all", "seq:17", "-2h", "last:100" or a timestamp.
+	// By default a channel's first proxy gets the events that have waited for it, and a further one new events.
 	Start string
 	// Types selects events by their type. An update with an empty slice that is not nil removes the selection.
 	Types []string
@@ -33,6 +38,8 @@ type ProxyOptions struct {
 	Filter string
 	// Update changes the given settings if they differ. The others stay.
 	Update bool
+	// AcceptLosses lets a change lose events. Otherwise such a change is refused.
+	AcceptLosses bool
 }
 
 // Backlog counts the events that a proxy has yet to settle.
@@ -56,6 +63,10 @@ type report struct {
 	AckWaitMs     int64 `json:"ack_wait_ms"`
 	MaxDeliveries int   `json:"max_deliveries"`
 	Backlog       Backlog
+	Properties    []struct {
+		Property string
+		Own      any
+	}
 }
 
 func (r *report) isOfNode() bool { return r.AnsweredBy != nil }
@@ -76,7 +87,20 @@ func (call caller) change(ctx context.Context, method, path string, settings any
 	return call(ctx, request{method: method, path: path, body: body, into: &report{}})
 }
 
-// ensure creates a channel or a proxy. A channel has only QoS and Update.
+// lacksUnit says whether a value is a bare number that, as milliseconds, loses events, ids or attempts.
+func lacksUnit(property string, value any) bool {
+	number, err := strconv.ParseFloat(fmt.Sprint(value), 64)
+	losing := []string{"timeout", "historyage", "retention", "keeplastage", "inactivityexpiry", "dedupwindow"}
+	name := plainName(property)
+	return err == nil && number > 0 && (slices.Contains(losing, name) || name == "ackwait" && number < 1000)
+}
+
+// plainName is the same for order_policy and OrderPolicy.
+func plainName(property string) string {
+	return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(property))
+}
+
+// ensure creates a channel or a proxy. A channel has no Start, Types or Filter.
 func (call caller) ensure(ctx context.Context, path string, o ProxyOptions) *Error {
 	qos := object{}
 	for name, value := range o.QoS {
@@ -86,7 +110,15 @@ func (call caller) ensure(ctx context.Context, path string, o ProxyOptions) *Err
 			}
 			value = fmt.Sprintf("%dms", d.Milliseconds())
 		}
+		if lacksUnit(name, value) {
+			message := fmt.Sprintf("%s=%v has no unit", name, value)
+			return &Error{Code: "bad_request", Message: message, Hint: `give a time.Duration, or a text such as "60s"`}
+		}
 		qos[name] = value
+	}
+	query := "" // A node of release 0.6.0 would refuse the parameter.
+	if o.AcceptLosses {
+		query = "?accept_losses=true"
 	}
 	e := call.change(ctx, "PUT", path, struct {
 		QoS    object   `json:"qos"`
@@ -99,7 +131,7 @@ func (call caller) ensure(ctx context.Context, path string, o ProxyOptions) *Err
 		return e
 	}
 	if differs && len(qos) > 0 {
-		if e := call.change(ctx, "PATCH", path+"/qos", qos); e != nil {
+		if e := call.change(ctx, "PATCH", path+"/qos"+query, qos); e != nil {
 			return e
 		}
 	}
@@ -107,14 +139,14 @@ func (call caller) ensure(ctx context.Context, path string, o ProxyOptions) *Err
 	if o.Types != nil && (differs || len(o.Types) == 0) {
 		current, e := call.report(ctx, path)
 		if e == nil && len(o.Types)+len(current.Types) > 0 {
-			e = call.change(ctx, "PATCH", path+"/types", object{"add": o.Types, "remove": current.Types})
+			e = call.change(ctx, "PATCH", path+"/types"+query, object{"add": o.Types, "remove": current.Types})
 		}
 		if e != nil {
 			return e
 		}
 	}
 	if differs && o.Filter != "" {
-		return call.change(ctx, "PUT", path+"/filter", object{"filter": o.Filter})
+		return call.change(ctx, "PUT", path+"/filter"+query, object{"filter": o.Filter})
 	}
 	return nil
 }
@@ -122,7 +154,7 @@ func (call caller) ensure(ctx context.Context, path string, o ProxyOptions) *Err
 // EnsureChannel creates a channel unless it exists. One with other settings is an error, or with Update is changed.
 func (c *Client) EnsureChannel(ctx context.Context, channel string, options *ChannelOptions) error {
 	o := or(options, &ChannelOptions{})
-	return caller(c.call).ensure(ctx, channelPath(channel), ProxyOptions{QoS: o.QoS, Update: o.Update}).orNil()
+	return caller(c.call).ensure(ctx, channelPath(channel), ProxyOptions{QoS: o.QoS, Update: o.Update, AcceptLosses: o.AcceptLosses}).orNil()
 }
 
 // EnsureProxy creates a proxy unless it exists. One with other settings is an error, or with Update is changed.

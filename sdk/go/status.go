@@ -67,7 +67,7 @@ func (q *Queue[T]) own(job Accepted) (Accepted, error) {
 // toRead prepares a job for a call that changes nothing.
 func (q *Queue[T]) toRead(ctx context.Context, job Accepted, needsResults bool) (Accepted, error) {
 	if needsResults && q.results == "" {
-		return job, fmt.Errorf("aqueduct: the queue %q keeps no results or progress; give it KeepResults, here and in its workers", q.name)
+		return job, fmt.Errorf("aqueduct: the queue %q keeps no results or progress; give it KeepResults", q.name)
 	}
 	job, err := q.own(job)
 	if err != nil || job.Subject != "" {
@@ -206,7 +206,7 @@ func (q *Queue[T]) Result(ctx context.Context, job Accepted, into any) error {
 func noResult(id string) *Error {
 	return &Error{
 		Code: "not_found", Message: fmt.Sprintf("the job %q is done, but has no stored result", id),
-		Hint: "the result is older than KeepResults, the channel of results was full, or the job's worker keeps no results",
+		Hint: "the result is older than KeepResults, or the job ran before the queue kept results",
 	}
 }
 

@@ -23,20 +23,17 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 	unstorable := func(err error) []byte {
 		w.client.log.Error("a job is done, but its result could not be stored", w.fields(t, "error", err)...)
 		reason := asReason(fmt.Errorf("the result could not be stored: %w", err))
-		event, _ := w.results.encode(t.ctx, failureType, job, object{"reason": reason})
-		return addressed(w.results.channel, event)
+		event, _ := t.results.encode(t.ctx, failureType, job, object{"reason": reason})
+		return addressed(t.results.channel, event)
 	}
-	unstored := func(cause any) {
-		w.client.warn("jobs end without a result in "+w.results.channel, "cause", cause)
-	}
-	if w.results != nil && len(out.events) == eventsMax {
-		unstored("a job has published 1,000 events, which is all that a transaction takes")
-	} else if w.results != nil {
-		event, err := w.results.encode(t.ctx, resultType, job, out.result)
+	if t.results != nil && len(out.events) == eventsMax {
+		return w.backOff(t, errors.New("a job with a result can publish at most 999 events; split it"))
+	} else if t.results != nil {
+		event, err := t.results.encode(t.ctx, resultType, job, out.result)
 		if err == nil && out.bytes+len(event) > requestBytesMax {
 			err = errors.New("a job's result and events can have at most 16 MiB")
 		}
-		if result = addressed(w.results.channel, event); err != nil {
+		if result = addressed(t.results.channel, event); err != nil {
 			result = unstorable(err)
 		}
 	}
@@ -59,22 +56,22 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 			w.client.log.Warn("a job is no longer this worker's", w.fields(t, "reason", e.Message)...)
 		case !e.isFinal && !e.has(429) || e.isUnknown || e.Status == 0:
 			w.client.log.Error("a job could not be settled, and may run again", w.fields(t, "error", e)...)
-		case s.isResultRefused(e):
+		case s.isResultRefused(e) && (e.has(400, 413) || e.Code == "unknown_channel"): // No further run could store it.
 			if e.has(400, 413) && !wasReplaced {
 				wasReplaced = true
 				result = unstorable(e)
 			} else {
-				unstored(e)
+				w.client.warn("jobs end without a result in "+t.results.channel, "cause", e)
 				result = nil
 			}
 			continue
 		case e.has(429):
-			w.client.warn("the follow-ups of jobs wait for room", "error", e)
+			w.client.warn("finished jobs wait for room", "error", e)
 			wasFull = true
 			if sleep(w.stopping, tick) {
 				continue
 			}
-			w.client.log.Warn("a job is given back, because the worker stops and its follow-ups have no room", w.fields(t)...)
+			w.client.log.Warn("a job is given back, because the worker stops and its events have no room", w.fields(t)...)
 			return verdict{action: "release"}
 		default:
 			return w.backOff(t, e)

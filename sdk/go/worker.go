@@ -27,7 +27,7 @@ type WorkOptions struct {
 	_ struct{}
 	// Concurrency is the number of handlers that run at once: by default 1.
 	Concurrency int
-	// JobTimeout fails an attempt that takes so long. The default is 30 minutes for a queue, and else NoLimit.
+	// JobTimeout fails an attempt that takes so long. The default is 30 minutes.
 	JobTimeout time.Duration
 	// StopTimeout is how long a stop waits before it interrupts the handlers.
 	// The default is 25 seconds for a queue, and else NoLimit.
@@ -56,7 +56,7 @@ type worker struct {
 	channel, proxy string
 	handle         func(context.Context, *Delivery) error
 	isOfQueue      bool
-	results        *resultWriter // It is nil unless a queue keeps results.
+	results        *resultWriter // It is nil until a queue is known to keep results. Jobs use their own copy.
 
 	options       WorkOptions
 	name, path    string
@@ -69,6 +69,7 @@ type worker struct {
 	leaseChanged  chan struct{}
 	lease         atomic.Int64
 	maxDeliveries atomic.Int64
+	noResults     atomic.Uint64 // The queue kept no results when this was its newest job.
 	settlements   batcher[string, struct{}]
 	steps         batcher[*step, struct{}]
 	handlers      sync.WaitGroup // The jobs that have a place.
@@ -94,6 +95,7 @@ type task struct {
 	Suspect          bool // It may have killed its earlier workers, and is alone in its answer.
 
 	since     time.Time
+	results   *resultWriter
 	ctx       context.Context // Its cause is the job's interruption.
 	interrupt context.CancelCauseFunc
 	isEnding  atomic.Bool // From now on, a renewal may be refused because of the job's own verdict.
@@ -104,6 +106,10 @@ type pulled struct {
 	settled
 	Deliveries []*task
 	PullError  *problem `json:"pull_error"`
+	Queue      *struct {
+		KeepsResults bool   `json:"keeps_results"`
+		LastSeq      uint64 `json:"last_seq"`
+	}
 }
 
 func (p *pulled) isOfNode() bool { return p.Deliveries != nil }
@@ -116,7 +122,7 @@ func workerName() string {
 
 func (w *worker) run(ctx context.Context, o WorkOptions) error {
 	o.Concurrency = or(o.Concurrency, 1)
-	o.JobTimeout = or(o.JobTimeout, NoLimit)
+	o.JobTimeout = or(o.JobTimeout, defaultJobTimeout)
 	o.StopTimeout = or(o.StopTimeout, NoLimit)
 	if o.Concurrency < 0 || o.JobTimeout < NoLimit || o.StopTimeout < NoLimit {
 		return errors.New("aqueduct: Concurrency, JobTimeout and StopTimeout must not be negative; NoLimit switches a timeout off")
@@ -164,6 +170,7 @@ func (w *worker) run(ctx context.Context, o WorkOptions) error {
 	upkeep.Wait()
 	if w.results != nil {
 		w.results.close()
+		w.results.cancel(nil)
 	}
 	return w.fault
 }
@@ -208,6 +215,7 @@ func (w *worker) readSettings(ctx context.Context, call caller) *Error {
 		message := fmt.Sprintf("the proxy %q is exclusive, which the package for Go does not support", w.proxy)
 		return &Error{Code: "unsupported", Message: message, Hint: "use another client, or order_by_key"}
 	}
+	w.noResults.Store(0)
 	w.maxDeliveries.Store(int64(proxy.MaxDeliveries))
 	lease := int64(min(time.Duration(proxy.AckWaitMs)*time.Millisecond, 12*time.Hour))
 	if w.lease.Swap(lease) > lease {
@@ -367,6 +375,17 @@ func (w *worker) pull(ctx context.Context, count int, wait time.Duration) ([]*ta
 			w.leases[t] = struct{}{}
 		}
 	})
+	if answer.Queue != nil {
+		w.noResults.Store(answer.Queue.LastSeq)
+	}
+	if answer.Queue != nil && answer.Queue.KeepsResults {
+		if e := w.keepResults(w.stopping); e != nil {
+			for _, t := range answer.Deliveries {
+				w.release(t)
+			}
+			return nil, e
+		}
+	}
 	return answer.Deliveries, nil
 }
 
@@ -378,8 +397,12 @@ func (w *worker) pullRequest(id string, count int, wait time.Duration, settle ob
 	if settle != nil {
 		body["settle"] = settle
 	}
+	prefer := "body-once"
+	if w.proxy == queueProxy && w.results == nil {
+		prefer += fmt.Sprint(", results-after=", w.noResults.Load())
+	}
 	return request{
-		method: "POST", path: w.path + "/pull", body: jsonOf(body), headers: map[string]string{"Prefer": "body-once"},
+		method: "POST", path: w.path + "/pull", body: jsonOf(body), headers: map[string]string{"Prefer": prefer},
 		wait: wait, silence: 3 * time.Second, into: answer,
 	}
 }
@@ -421,6 +444,7 @@ func (w *worker) start(tasks []*task) {
 		w.busy += len(tasks)
 		for _, t := range tasks {
 			t.since = now
+			t.results = w.results
 			w.started[t] = struct{}{}
 		}
 	})

@@ -8,7 +8,7 @@ use aqueduct::client::{
     Client, Handlers, Job, JobError, JobPhase, JobRef, JobStage, Options, Queue, QueueError,
     QueueOptions,
 };
-use aqueduct::types::{Event, Name};
+use aqueduct::types::{Code, Event, Name};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -279,11 +279,53 @@ async fn a_rust_queue_is_created_again_and_changes_its_settings_only_on_request(
     run(&cluster, "channel rm q --yes").await;
     assert_eq!(first.enqueue(&job("a", 1)).await.unwrap().seq, Some(1));
     assert_eq!(first.backlog().await.unwrap().ready, 1);
-    for (update, expected) in [(false, 25), (true, 3)] {
-        let options = QueueOptions::default().qos("max_deliveries", 3).update(update);
+    // Nobody has chosen the first value, 25.
+    for (given, update, expected) in [(5, false, 5), (3, false, 5), (3, true, 3)] {
+        let options = QueueOptions::default().qos("max_deliveries", given).update(update);
         queue(&cluster, "", options).await.ensure().await.unwrap();
         assert_eq!(attempts().await, expected);
     }
+    let other = queue(&cluster, "", QueueOptions::default().qos("max_deliveries", 4)).await;
+    let refusal = other.worker().until_empty().run(|_| async { Ok(()) }).await.unwrap_err();
+    assert_eq!(refusal.code, Code::ProxyExists);
+
+    first.enqueue(&job("b", 1)).await.unwrap();
+    let limited = QueueOptions::default().qos("max_events_per_consumer", 1).update(true);
+    let refusal = queue(&cluster, "", limited.clone()).await.ensure().await.unwrap_err();
+    assert!(refusal.to_string().contains("consent"), "{refusal}");
+    assert_eq!(first.backlog().await.unwrap().ready, 2);
+    queue(&cluster, "", limited.accept_losses(true)).await.ensure().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_rust_worker_finds_a_late_channel_of_results_and_waits_for_room_there() {
+    let cluster = cluster(1, &[]).await;
+    let plain = queue(&cluster, "", QueueOptions::default()).await;
+    let (ran, mut runs) = mpsc::unbounded_channel();
+    let handle = move |job: Job| {
+        let _ = ran.send(job.delivery.delivery);
+        async { Ok::<_, JobError>(42) }
+    };
+    let worker = tokio::spawn(plain.worker().run_handlers(Handlers::new().otherwise(handle)));
+    plain.enqueue(&job("early", 1)).await.unwrap();
+    assert_eq!(runs.recv().await, Some(1));
+
+    let keeping = queue(&cluster, "", with_results()).await;
+    let first = keeping.enqueue(&job("first", 1)).await.unwrap();
+    assert_eq!(keeping.result::<u32>(first, SOON).await.unwrap(), 42);
+    run(&cluster, "qos set q.results max_subjects=1 --yes").await;
+    let second = keeping.enqueue(&job("second", 1)).await.unwrap();
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
+    let waits = async {
+        while http.get(WORKERS).await.json(200)["activity"]["waiting_for_room"] != 1 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(SOON, waits).await.unwrap();
+    run(&cluster, "qos set q.results max_subjects=2").await;
+    assert_eq!(keeping.result::<u32>(second, SOON).await.unwrap(), 42);
+    assert_eq!((runs.recv().await, runs.recv().await, runs.len()), (Some(1), Some(1), 0));
+    worker.abort();
 }
 
 #[tokio::test]

@@ -119,9 +119,9 @@ impl Job {
     }
 
     /// Publishes an event in one [`Transaction`] with the job's acknowledgement, when the handler returns
-    /// `Ok`. Nothing is published if the handler fails, or if another worker has finished the job. If the
-    /// cluster refuses the event, or has no room for 30 s, the attempt fails. An event that the channel
-    /// leaves out as a duplicate is logged.
+    /// `Ok`. Nothing is published if the handler fails, or if another worker has finished the job. While the
+    /// channel is full, the job waits with its lease. If the cluster refuses the event, the attempt fails. An
+    /// event that the channel leaves out as a duplicate is logged.
     ///
     /// # Errors
     /// `bad_request` if the event is invalid, the job has too many, or its handler has ended.

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 
 pub use self::error::QueueError;
 pub use self::setup::QueueOptions;
+use self::setup::Role;
 use super::{
     AdminClient, AdminOptions, Client, LaneChoice, Options, PublishError, Publisher, job_data,
 };
@@ -73,9 +74,13 @@ impl Queue {
 
     /// Creates what is missing now. The other calls do so at the queue's first use.
     pub async fn ensure(&self) -> Result<(), QueueError> {
+        self.ensure_as(Role::Caller).await
+    }
+
+    async fn ensure_as(&self, role: Role) -> Result<(), QueueError> {
         let Parts { client, name, proxy, options, is_ensured, .. } = &*self.0;
         let results = options.keep_results.map(|_| self.results()).transpose()?;
-        options.ensure(&client.admin(), (name, proxy), results.as_ref()).await?;
+        options.ensure(&client.admin(), (name, proxy), results.as_ref(), role).await?;
         is_ensured.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -205,19 +210,19 @@ impl Queue {
     }
 
     fn results(&self) -> Result<Name, QueueError> {
-        let name = &self.0.name;
-        let refused = |message: String, hint: &str| {
-            QueueError::refused(Rejection::new(Code::BadRequest, message).hint(hint))
-        };
         if self.0.options.keep_results.is_none() {
-            let message = format!("the queue '{name}' keeps no results and no progress");
-            return Err(refused(
-                message,
-                "give it QueueOptions::keep_results, here and in its workers",
-            ));
+            let message = format!("the queue '{}' keeps no results and no progress", self.0.name);
+            let rejection = Rejection::new(Code::BadRequest, message);
+            return Err(QueueError::refused(rejection.hint("give it QueueOptions::keep_results")));
         }
-        results::channel_of(name).ok_or_else(|| {
-            refused(format!("'{name}.results' is too long for a name"), "shorten the queue's name")
+        self.name_of_results()
+    }
+
+    fn name_of_results(&self) -> Result<Name, QueueError> {
+        results::channel_of(&self.0.name).ok_or_else(|| {
+            let message = format!("'{}.results' is too long for a name", self.0.name);
+            let rejection = Rejection::new(Code::BadRequest, message);
+            QueueError::refused(rejection.hint("shorten the queue's name"))
         })
     }
 
@@ -301,7 +306,6 @@ mod tests {
         let qos = qos.map(|(name, value)| (name.clone(), value.to_string().replace('"', "")));
         assert!(qos.eq(setup::PROXY_QOS.map(|(name, value)| (name.into(), value.into()))));
         assert_eq!(queue["proxy"], setup::PROXY);
-        assert_eq!(queue["job_timeout"], work::JOB_TIMEOUT.as_secs());
         assert_eq!(queue["stop_timeout"], work::STOP_TIMEOUT.as_secs());
     }
 }

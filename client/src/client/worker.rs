@@ -11,7 +11,7 @@ mod rules;
 mod running;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -25,8 +25,11 @@ use self::attempt::Attempts;
 use self::ended::Ended;
 pub use self::handlers::Handlers;
 use self::interrupts::Interrupts;
-pub(super) use self::results::{Progress, Results};
-use self::rules::{Limits, Step, WAIT};
+use self::results::Lookout;
+#[cfg(feature = "admin")]
+pub(super) use self::results::Results;
+pub(super) use self::results::{Found, Progress, QueueHooks};
+use self::rules::{JOB_TIMEOUT, Limits, Step, WAIT};
 use self::running::Running;
 use super::job::{Job, JobError};
 use super::trace::Propagation;
@@ -76,8 +79,7 @@ pub struct Worker {
     interrupt: bool,
     stop: BoxFuture<'static, ()>,
     pub(super) is_empty: Option<IsEmpty>,
-    /// Creates the worker's queue, and gives its channel of results.
-    pub(super) queue: Option<BoxFuture<'static, Result<Option<Results>, Rejection>>>,
+    pub(super) queue: Option<QueueHooks>,
     pub(super) trace: Option<Propagation>,
 }
 
@@ -89,7 +91,7 @@ impl Client {
             channel,
             options,
             concurrency: 1,
-            limits: Limits { job_timeout: Duration::MAX, stop_timeout: Duration::MAX },
+            limits: Limits { job_timeout: JOB_TIMEOUT, stop_timeout: Duration::MAX },
             interrupt: false,
             stop: std::future::pending().boxed(),
             is_empty: None,
@@ -105,7 +107,8 @@ impl Worker {
         Worker { concurrency: jobs, ..self }
     }
 
-    /// Cancels a handler that runs for this long, and fails its attempt. Default: no limit.
+    /// Cancels a handler that runs for this long, and fails its attempt. Default: 30 minutes. [`Duration::MAX`]
+    /// lifts the limit.
     pub fn job_timeout(self, limit: Duration) -> Worker {
         Worker { limits: Limits { job_timeout: limit, ..self.limits }, ..self }
     }
@@ -158,30 +161,38 @@ impl Worker {
                 .hint("add one with Handlers::on or Handlers::otherwise"));
         }
         let is_queue = self.queue.is_some();
-        let results = match self.queue.take() {
-            Some(prepared) => tokio::select! { biased;
+        let (mut results, mut lookout) = (OnceLock::new(), None);
+        if let Some(QueueHooks { prepare, find }) = self.queue.take() {
+            let found = tokio::select! { biased;
                 () = &mut self.stop => return Ok(()),
-                results = prepared => results?.map(Arc::new),
-            },
-            None => None,
-        };
-        let attempts = Attempts {
+                found = prepare => found?,
+            };
+            match found {
+                Found::Results(found) => results = OnceLock::from(Arc::new(found)),
+                Found::NoneThrough(seq) => lookout = Some(Lookout::new(find, seq)),
+            }
+        }
+        let attempts = Arc::new(Attempts {
             client: self.client.clone(),
             handlers,
             interrupts: Arc::new(Interrupts::new(self.limits)),
             is_queue,
-            results: results.clone(),
+            results,
             trace: self.trace.clone(),
             patience: self.options.deadline,
-        };
-        let ended = self.work(Arc::new(attempts)).await;
-        if let Some(results) = results {
+        });
+        let ended = self.work(attempts.clone(), lookout).await;
+        if let Some(results) = attempts.results.get() {
             results.close().await;
         }
         ended
     }
 
-    async fn work(mut self, attempts: Arc<Attempts>) -> Result<(), Rejection> {
+    async fn work(
+        mut self,
+        attempts: Arc<Attempts>,
+        mut lookout: Option<Lookout>,
+    ) -> Result<(), Rejection> {
         let Some(mut puller) = self.attach().await? else { return Ok(()) };
         let mut running = Running::default();
         let interrupts = &attempts.interrupts;
@@ -195,6 +206,7 @@ impl Worker {
         let mut suspect: Option<(Seq, BoxFuture<'static, Option<Ended>>)> = None;
         // The verdicts that go with the next fetch. Clearing the list queues them.
         let mut verdicts: Vec<Ended> = Vec::new();
+        let mut unstarted: Vec<Seq> = Vec::new();
         let ended = loop {
             let now = Instant::now();
             let turn = running.turn(suspect.as_ref().map(|(seq, _)| *seq), now);
@@ -244,6 +256,27 @@ impl Worker {
                     break is_empty.map(drop);
                 }
             }
+            let newest = deliveries.iter().map(|delivery| delivery.seq).max();
+            if let Some((looking, newest)) = lookout.as_mut().zip(newest) {
+                let seqs: Vec<Seq> = deliveries.iter().map(|delivery| delivery.seq).collect();
+                let leases = puller.keep_leased(&seqs);
+                let found = tokio::select! { biased;
+                    found = looking.before(newest) => found.map_err(Err),
+                    () = &mut self.stop => Err(Ok(())),
+                };
+                drop(leases);
+                match found {
+                    Ok(None) => {}
+                    Ok(Some(results)) => {
+                        attempts.results.get_or_init(|| Arc::new(results));
+                        lookout = None;
+                    }
+                    Err(ended) => {
+                        unstarted = seqs;
+                        break ended;
+                    }
+                }
+            }
             for delivery in deliveries {
                 let seq = delivery.seq;
                 let is_suspect = puller.is_suspect(&delivery);
@@ -267,9 +300,10 @@ impl Worker {
         verdicts.clear();
         interrupts.begin_stop();
         puller.begin_to_leave();
-        if let Some((seq, _)) = suspect.take() {
+        unstarted.extend(suspect.take().map(|(seq, _)| seq));
+        if !unstarted.is_empty() {
             let shared = &puller.attachment.client_guard.shared;
-            shared.lock().conversation.release_pulled(puller.attachment.key, &[seq]);
+            shared.lock().conversation.release_pulled(puller.attachment.key, &unstarted);
             shared.wake.notify_one();
         }
         while running.join_next().await.is_some() {}

@@ -299,17 +299,19 @@ def test_mistakes_are_pointed_out_at_the_call(
 ) -> None:
     def handle(job: Delivery) -> None:
         with ThreadPoolExecutor(1) as pool:
-            pool.submit(lambda: Delivery(**dataclasses.asdict(job)).publish(jobs, 1)).result()
+            copied = pool.submit(lambda: Delivery(**dataclasses.asdict(job)).publish(jobs, 1))
+        errors.append(str(copied.exception()))
 
+    errors: list[str] = []
     _mistakes._log_once.cache_clear()
     jobs = queue(client)
     client.publish(jobs, {"id": 1, "type": "user"})
     client.publish(jobs, {"delay": 5}, type="train.late")
     client.publish(jobs, {"data": 1, "delay": 5})
     client.work(jobs, "p", handle, until_empty=True)
-    first, second = [text for text in caplog.messages if text.startswith(__file__)]
+    [first] = [text for text in caplog.messages if text.startswith(__file__)]
     assert "looks like options (data, delay)" in first
-    assert "is never sent" in second
+    assert ["no worker would send" in error for error in errors] == [True] * 3
     with pytest.raises(TypeError, match="call_next"):
         client.work(jobs, "p", handle, middleware=[handle])
     with pytest.raises(ValueError, match="twice"):

@@ -23,6 +23,7 @@ from asgiref.sync import async_to_sync, sync_to_async
 from conftest import SOON, Cluster, python
 from django.conf import settings
 from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
 from django.db import connections, transaction
 from django.test import TestCase, override_settings
@@ -30,7 +31,7 @@ from django.utils import timezone
 
 from aqueduct_client import AqueductError, Delivery, GiveUp, JobFailed, Snooze
 from aqueduct_client._session import Session
-from aqueduct_client.django import _backend, _declared, _interface
+from aqueduct_client.django import _declared, _interface
 from aqueduct_client.django._interface import InvalidTask, exceptions, signals, tasks
 from aqueduct_client.django.signals import task_enqueue_failed
 from aqueduct_client.django.testing import in_memory
@@ -38,7 +39,7 @@ from aqueduct_client.django.testing import in_memory
 BACKEND = {"BACKEND": "aqueduct_client.django.AqueductBackend", "QUEUES": ["default", "bulk"]}
 settings.configure(
     INSTALLED_APPS=["aqueduct_client.django"],
-    TASKS={"default": BACKEND},
+    TASKS={"default": BACKEND | {"OPTIONS": {"OUTBOX": False}}},
     DATABASES={
         alias: {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
         for alias in ("default", "other")
@@ -140,7 +141,8 @@ def nodes(cluster: Cluster) -> Iterator[None]:
     seen.clear()
     access = {name.upper(): value for name, value in cluster.access.items()}
     qos = {"default": {"redelivery_delay": "10ms"}}
-    with options(URLS=cluster.urls, PREFIX=uuid.uuid4().hex, QOS=qos, TIMEOUT=SOON, **access):
+    given = {"PREFIX": uuid.uuid4().hex, "QOS": qos, "MAX_ATTEMPTS": 3, "TIMEOUT": SOON}
+    with options(URLS=cluster.urls, **given, **access):
         yield
 
 
@@ -178,7 +180,7 @@ def unsent() -> Iterator[list[tuple[Any, Exception]]]:
 
 @pytest.fixture
 def on_commit(nodes: None) -> Iterator[None]:
-    with options(ENQUEUE_ON_COMMIT=True), in_memory():
+    with in_memory():
         yield
 
 
@@ -471,7 +473,7 @@ def test_a_commit_waits_only_once_for_a_cluster_that_hangs(
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}"
-        with options(ENQUEUE_ON_COMMIT=True, URLS=url, TOKEN=None, CA=None, TIMEOUT=0.2):
+        with options(URLS=url, TOKEN=None, CA=None, TIMEOUT=0.2):
             with transaction.atomic():
                 ids = [echo.enqueue(1).id, echo.using(queue_name="bulk").enqueue(value=2).id]
             calls = [(of.id, of.task.queue_name, of.args, of.kwargs) for of, _ in unsent]
@@ -484,19 +486,33 @@ def test_a_commit_waits_only_once_for_a_cluster_that_hangs(
             assert any("bulk" in path for path in paths)
 
 
-@pytest.mark.parametrize(("given", "count"), [({}, 1), ({"ENQUEUE_ON_COMMIT": False}, 0)])
-def test_an_enqueue_in_a_transaction_warns_once_without_the_option(
-    nodes: None, caplog: pytest.LogCaptureFixture, given: dict[str, bool], count: int
-) -> None:
-    _backend._warn_of_transaction.cache_clear()
-    with options(**given), in_memory():
+def test_a_transaction_needs_the_outbox_unless_the_project_has_chosen(nodes: None) -> None:
+    with options(OUTBOX=None):
+        assert backend.get_result(echo.enqueue().id).status == "READY"
+        with transaction.atomic(), pytest.raises(ImproperlyConfigured, match="INSTALLED_APPS"):
+            echo.enqueue()
+        with options(ENQUEUE_ON_COMMIT=False), transaction.atomic():
+            echo.enqueue()
+            assert (waiting(), checks.run_checks()) == (2, [])
+
+
+def test_a_task_has_the_attempts_and_pauses_of_a_queue(cluster: Cluster) -> None:
+    access = {name.upper(): value for name, value in cluster.access.items()}
+    with options(URLS=cluster.urls, PREFIX=uuid.uuid4().hex, **access):
         echo.enqueue()
-        assert not caplog.text
-        with transaction.atomic():
-            echo.enqueue()
-            echo.enqueue()
-            assert waiting() == 3
-    assert caplog.text.count("Set ENQUEUE_ON_COMMIT") == count
+        qos = {"max_deliveries": 25, "redelivery_delay_max": "1h"}
+        backend.client.ensure_proxy(channel_of(), "workers", qos=qos)
+
+
+def test_options_that_delete_tasks_need_consent(nodes: None) -> None:
+    for number in range(3):
+        echo.enqueue(number)
+    with options(QOS={"default": {"max_events_per_consumer": 1}}):
+        with pytest.raises(CommandError, match="--accept-losses"):
+            work()
+        assert waiting() == 3
+        work("--accept-losses")
+    assert 2 in seen
 
 
 @pytest.mark.parametrize("history", [0, pytest.param(100, marks=pytest.mark.slow)])
@@ -538,20 +554,25 @@ def test_the_record_of_a_worker_of_release_0_4_0_is_read(
 
 
 @pytest.mark.parametrize("limit", ["max_subjects", "keep_last_bytes"])
-def test_a_task_finishes_although_the_channel_of_results_is_full(
-    nodes: None, cluster: Cluster, limit: str
+def test_a_task_waits_for_room_for_its_value(
+    nodes: None, cluster: Cluster, caplog: pytest.LogCaptureFixture, limit: str
 ) -> None:
+    def set_limit(value: int | None) -> None:
+        cluster.api("PATCH", f"{channel_of('_results')}/qos", json={limit: value})
+
     failing = act.enqueue("give up")
-    small = echo.enqueue("small")
     large = echo.enqueue("x" * 20_000)
-    cluster.api("PATCH", f"{channel_of('_results')}/qos", json={limit: 1})
-    assert finished(small).return_value == "small" and small.finished_at
-    failing.refresh()
-    assert (failing.status, failing.errors[-1].exception_class) == ("FAILED", GiveUp)
-    large.refresh()
-    assert large.status == "SUCCESSFUL"
-    with pytest.raises(ValueError, match="its value was not stored"):
-        _ = large.return_value
+    set_limit(1)
+    with ThreadPoolExecutor(1) as pool:
+        worker = pool.submit(work)
+        try:
+            cluster.until(lambda: "trying again" in caplog.text)
+            assert backend.get_result(large.id).status == "RUNNING"
+        finally:
+            set_limit(None)
+        worker.result(SOON)
+    assert (finished(large).return_value, large.attempts) == ("x" * 20_000, 1)
+    assert (finished(failing).status, failing.errors[-1].exception_class) == ("FAILED", GiveUp)
 
 
 def test_a_task_finishes_although_its_quota_is_full(
@@ -624,6 +645,8 @@ def test_existing_queues_need_no_right_to_manage(nodes: None, cluster: Cluster) 
     with cluster.user(publish=channels, consume=channels) as user, options(CLIENT=user):
         with options(MAX_ATTEMPTS=9, KEEP_RESULTS="2d"):  # as in the middle of a deployment
             result = echo.enqueue(1)
+            with pytest.raises(CommandError, match="manage"):
+                work("default")
         work("default")
         assert echo.get_result(result.id).return_value == 1
         with pytest.raises(AqueductError, match="manage"):
@@ -658,6 +681,8 @@ def test_threads_share_one_client(nodes: None) -> None:
         ({"PREFIX": "my shop"}, "cannot be a queue's channel"),
         ({"QOS": {"rate_limit": 5}}, "takes names from QUEUES"),
         ({"MIDDLEWARE": ["test_django.missing"]}, "missing"),
+        ({"KEEP_RESULTS": "60"}, "has no unit"),
+        ({"OUTBOX": None}, "add 'aqueduct_client.django.outbox' to INSTALLED_APPS"),
         ({"OUTBOX": True}, "add 'aqueduct_client.django.outbox' to INSTALLED_APPS"),
         ({"OUTBOX": True, "ENQUEUE_ON_COMMIT": False}, "remove ENQUEUE_ON_COMMIT"),
     ],

@@ -31,8 +31,8 @@ from django.utils import timezone
 from postgres import postgres
 from test_django import backend, channel_of, echo, finished, options, seen, waiting, work
 
-from aqueduct_client import _telemetry
-from aqueduct_client.django import _outbox, _relay
+from aqueduct_client import AqueductError, _telemetry
+from aqueduct_client.django import _options, _outbox, _relay
 from aqueduct_client.django._interface import exceptions
 from aqueduct_client.django.testing import in_memory
 
@@ -114,6 +114,35 @@ def test_a_task_is_stored_in_the_transaction_and_sent_after_it(
         with pytest.raises(exceptions.TaskResultDoesNotExist):
             backend.get_result(id)
     assert finished(result).return_value == "plain" and seen == ["plain", "async", "outside"]
+
+
+@on_one_database
+def test_by_default_only_a_transaction_uses_the_outbox(
+    database: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_options, "DEFAULT_DB_ALIAS", SHOP)
+    with options(OUTBOX=None):
+        with outage():
+            with pytest.raises(AqueductError):
+                echo.enqueue("outside")
+            for is_rolled_back in (True, False):
+                with transaction.atomic(SHOP):
+                    echo.enqueue(is_rolled_back)
+                    transaction.set_rollback(is_rolled_back, SHOP)
+        work()
+    assert (seen, rows().count()) == ([False], 0)
+
+
+@on_one_database
+def test_a_row_whose_id_the_cluster_has_with_other_content_counts_as_sent(
+    database: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    work()
+    _outbox._paused_until[backend.client] = math.inf
+    backend.client.publish(channel_of(), {}, id=echo.enqueue().id, type="test_django.echo")
+    monkeypatch.setattr(type(backend._results), "is_known", lambda *_: False)
+    relay()
+    assert (waiting(), rows().count()) == (1, 0)
 
 
 def die_after_a_commit(entry: dict[str, str], given: dict[str, Any]) -> None:
@@ -217,7 +246,7 @@ def test_a_row_that_has_outlived_its_send_does_not_run_again(
         with monkeypatch.context() as patch:
             patch.setattr(_outbox.Outbox, "_delete", lose)
             echo.enqueue("once")
-        with options(OUTBOX=None):
+        with options(OUTBOX=False):
             work("default")
         assert rows().count() == 1
         # The cluster remembers the id of a transaction only for its user.

@@ -33,10 +33,21 @@ def test_jobs_run_in_the_thread_of_the_test_without_waiting() -> None:
 
 def test_a_job_that_fails_for_ever_ends_the_worker() -> None:
     client = MemoryClient()
-    client.ensure_proxy("default", "p")
+    client.ensure_proxy("default", "p", qos={"order_by_key": True})
     client.publish("default", 0)
     with pytest.raises(RuntimeError, match="ZeroDivisionError.*max_deliveries"):
         client.work("default", "p", lambda job: 1 / job.data, until_empty=True)
+
+
+def test_a_job_has_25_attempts_with_pauses_that_double() -> None:
+    client = MemoryClient()
+    client.ensure_proxy("default", "p")
+    client.publish("default", 0)
+    client.work("default", "p", lambda job: 1 / job.data, until_empty=True)
+    assert client.dead_letters("default")[0].reason.startswith("max deliveries (25)")
+    client.publish("default", 1)
+    first, last = client.events("default")
+    assert (last.accepted_at - first.accepted_at).seconds // 3600 == 13
 
 
 @pytest.mark.parametrize(

@@ -225,3 +225,22 @@ def test_a_named_proxy_tunnels_tls(cluster: Cluster, channel: str) -> None:
             client.publish(channel, 1)
         asyncio.run(publish(proxy))
         assert [head[:7] for head in heads if b"Bearer" not in head] == [b"CONNECT"] * 2
+
+
+@pytest.mark.parametrize(
+    ("url", "token", "scheme"),
+    [
+        ("node1:7403", "secret", "https"),
+        ("ada:secret@192.0.2.1:7403", None, "https"),
+        ("localhost.example:7403", "secret", "https"),
+        ("node1:7403", None, "http"),
+        ("http://node1:7403", "secret", "http"),
+        ("127.0.0.1:7403", "secret", "http"),
+        ("[::1]:7403", "secret", "http"),
+        ("localhost:7403", "secret", "http"),
+    ],
+)
+def test_credentials_cross_a_network_in_clear_only_after_http(
+    url: str, token: str | None, scheme: str
+) -> None:
+    assert Client(url, token)._nodes.addresses[0].url.startswith(f"{scheme}://")

@@ -6,6 +6,7 @@ import math
 import pickle
 import threading
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from typing import Any
 
@@ -128,15 +129,88 @@ def test_a_queue_has_safe_defaults_and_changes_only_with_update(
     assert not cluster.has(f"{name}/qos")
     queue.ensure()
     assert attempts_and_age() == (25, 60_000)
+    client.queue(name, qos={"max_deliveries": 5}).enqueue(1)  # nobody had chosen 25
     other: dict[str, Any] = {"keep_results": "2m", "qos": {"max_deliveries": 3}}
     for _ in range(2):
         client.queue(name, **other).enqueue(1)
-    assert attempts_and_age() == (25, 60_000)
-    assert caplog.text.count("update=True") == 2
+    with pytest.raises(AqueductError, match="max_deliveries.*update=True"):
+        client.queue(name, **other).work(print, until_empty=True)
+    assert attempts_and_age() == (5, 60_000)
+    assert caplog.text.count("keeps its settings") == 2
     client.queue(name, **other, update=True).enqueue(1)
     client.queue(name, update=True).enqueue(1)
     assert attempts_and_age() == (3, 120_000)
     assert caplog.text.count("keeps its settings") == 2
+
+
+def test_a_worker_gets_its_order_although_a_publisher_has_created_the_queue(
+    either: Client, name: str
+) -> None:
+    either.queue(name).enqueue(1)
+    either.queue(name, qos={"order_by_key": True}).work(lambda _: None, until_empty=True)
+    either.ensure_proxy(name, "workers", qos={"order_by_key": True})
+
+
+def test_a_property_that_cannot_be_set_raises(cluster: Cluster, client: Client, name: str) -> None:
+    client.queue(name).ensure()
+    with cluster.user(publish=[name]) as user, pytest.raises(AqueductError, match="manage"):
+        user.queue(name, channel_qos={"on_same_subject": "keep_first"}).enqueue(1)
+
+
+def test_an_update_that_loses_jobs_needs_consent(client: Client, name: str) -> None:
+    client.queue(name).enqueue_batch(map(NewEvent, range(3)))
+    limited: dict[str, Any] = {"qos": {"max_events_per_consumer": 1}, "update": True}
+    for call in (
+        client.queue(name, **limited).ensure,
+        client.queue(name, qos=limited["qos"]).ensure,
+        lambda: client.ensure_proxy(name, "workers", **limited),
+    ):
+        with pytest.raises(AqueductError, match="consent"):
+            call()
+    assert client.queue(name).backlog().ready == 3
+    client.queue(name, **limited, accept_losses=True).ensure()
+    client.ensure_proxy(name, "workers", qos=limited["qos"])
+
+
+@pytest.mark.parametrize("value", [60, "60", 0.5])
+def test_a_time_that_deletes_needs_its_unit(value: Any) -> None:
+    client = MemoryClient()
+    with pytest.raises(ValueError, match="has no unit"):
+        client.ensure_channel("mails", qos={"Timeout": value})
+    with pytest.raises(ValueError, match="has no unit"):
+        client.queue("mails", keep_results=str(value))
+    client.ensure_channel("mails", qos={"keep_last_age": 0, "ack_wait": 2000})
+
+
+def test_the_first_proxy_gets_the_events_that_have_waited_by_priority(
+    either: Client, name: str
+) -> None:
+    either.ensure_channel(name)
+    either.publish_batch(name, [NewEvent("low"), NewEvent("high", priority=1)])
+    either.ensure_proxy(name, "first")
+    either.ensure_proxy(name, "second")
+    ran: list[Delivery] = []
+    either.work(name, "first", ran.append, until_empty=True)
+    assert ([job.data for job in ran], either.backlog(name, "second")) == (
+        ["high", "low"],
+        (0, 0, 0),
+    )
+
+
+def test_an_id_names_one_job_until_that_is_cancelled(either: Client, name: str) -> None:
+    queue = either.queue(name)
+    first = queue.enqueue("placed", id="17")
+    assert queue.enqueue("placed", id="17", priority=1).duplicate
+    for call in (
+        lambda: queue.enqueue("paid", id="17"),
+        lambda: either.transact([(name, NewEvent(0)), (name, NewEvent("paid", id="17"))]),
+    ):
+        with pytest.raises(AqueductError, match="event 1, which is stored.*id_conflict"):
+            call()
+    with pytest.raises(AqueductError, match="partly_accepted"):
+        queue.enqueue_batch([NewEvent("paid", id="17"), NewEvent("other")])
+    queue.cancel(first)
+    assert not queue.enqueue("placed", id="17").duplicate and queue.backlog() == (2, 0, 0)
 
 
 def test_a_default_does_not_hide_a_property_of_the_channel() -> None:
@@ -279,11 +353,50 @@ def test_a_result_is_neither_another_event_nor_that_of_an_earlier_job(name: str)
 def test_a_job_that_is_done_without_a_result_keeps_nobody_waiting(
     either: Client, name: str
 ) -> None:
-    queue = either.queue(name, keep_results="1d")
-    job = queue.enqueue(1)
+    job = either.queue(name).enqueue(1)
     either.queue(name).work(lambda _: 1, until_empty=True)
     with pytest.raises(AqueductError, match="is done, but has no result.*not_found"):
-        queue.result(job, wait=SOON)
+        either.queue(name, keep_results="1d").result(job, wait=SOON)
+
+
+def test_a_worker_stores_results_as_soon_as_its_queue_keeps_them(either: Client, name: str) -> None:
+    keeping = either.queue(name, keep_results="1d")
+
+    def handle(job: Delivery) -> int:
+        if job.data == 1:
+            keeping.enqueue(2, id="later")
+        job.progress("half")
+        return job.data
+
+    either.queue(name).enqueue(1)
+    either.queue(name).work(handle, until_empty=True)
+    assert (keeping.result("later"), keeping.progress("later")) == (2, "half")
+
+
+def test_a_worker_of_several_queues_stores_the_results_of_each(either: Client, name: str) -> None:
+    queues = [either.queue(f"{name}.{of}", keep_results="1d") for of in "ab"]
+    jobs = [queue.enqueue(queue.name) for queue in queues]
+    sources = [(queue.name, "workers", lambda job: job.data) for queue in queues]
+    either.work_many(sources, until_empty=True)
+    assert [queue.result(job) == queue.name for queue, job in zip(queues, jobs)] == [True, True]
+
+
+def test_a_worker_that_may_not_store_the_results_of_its_queue_runs_no_job(
+    cluster: Cluster, client: Client, name: str
+) -> None:
+    queue = client.queue(name, keep_results="1d")
+    job = queue.enqueue(1)
+    with cluster.user(consume=[name]) as user, pytest.raises(AqueductError, match="--publish"):
+        user.queue(name).work(lambda _: 1, until_empty=True)
+    assert (queue.backlog(), queue.status(job).attempts) == ((1, 0, 0), 0)
+
+
+def test_a_job_that_leaves_no_place_for_its_result_fails() -> None:
+    queue = MemoryClient().queue("fan", keep_results="1d", qos={"max_deliveries": 1})
+    job = queue.enqueue(1000)
+    queue.work(lambda job: [job.publish("default", 1) for _ in range(job.data)], until_empty=True)
+    with pytest.raises(JobFailed, match="at most 999 events"):
+        queue.result(job)
 
 
 def test_a_result_that_cannot_be_stored_does_not_repeat_its_job(
@@ -309,35 +422,44 @@ def test_a_result_that_cannot_be_stored_does_not_repeat_its_job(
     assert [record.levelname for record in caplog.records] == ["ERROR"] * 2
 
 
-@pytest.mark.parametrize("obstacle", ["full quota", "removed channel"])
-def test_a_channel_that_takes_no_results_stops_no_job(
-    cluster: Cluster, client: Client, name: str, obstacle: str, caplog: pytest.LogCaptureFixture
+def test_a_job_waits_with_its_lease_for_room_for_its_result(
+    cluster: Cluster, client: Client, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = client.queue(name, keep_results="1d")
+    jobs = queue.enqueue_batch(map(NewEvent, range(2)))
+    client.ensure_channel(f"{name}.results", qos={"max_subjects": 1}, update=True)
+    ran: list[Delivery] = []
+    with ThreadPoolExecutor(1) as pool:
+        worker = pool.submit(queue.work, lambda job: ran.append(job) or job.data, until_empty=True)
+        try:
+            cluster.until(lambda: "trying again" in caplog.text)
+            assert queue.backlog() == (0, 1, 0)
+        finally:
+            client.ensure_channel(f"{name}.results", qos={"max_subjects": 9}, update=True)
+        worker.result(SOON)
+    assert (len(ran), [queue.result(job) for job in jobs]) == (2, [0, 1])
+
+
+def test_a_removed_channel_of_results_stops_no_job(
+    cluster: Cluster, client: Client, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     queue = client.queue(f"{name}.jobs", keep_results="1d")
     receipts = client.queue(f"receipts.{name}")
     receipts.ensure()
-    queue.enqueue_batch(NewEvent("x" * 1000) for _ in range(20))
+    queue.enqueue_batch(map(NewEvent, range(20)))
     ran = []
 
-    def handle(job: Delivery) -> str:
+    def handle(job: Delivery) -> None:
         ran.append(job.seq)
-        if len(ran) == 1 and obstacle == "full quota":
-            cluster.quota(name, max_bytes=1)
-        elif len(ran) == 1:
+        if len(ran) == 1:
             cluster.api("DELETE", f"{queue.name}.results")
         job.progress(1)
         if job.seq <= 3:
             raise GiveUp("a bad job")
         if job.seq % 2:
             job.publish(receipts.name, job.seq)
-        return job.data * 5  # a full quota admits what frees as many bytes
 
-    stop = threading.Event()
-    timer = threading.Timer(SOON / 2, stop.set)  # a publish would wait for room for a minute
-    timer.start()
-    queue.work(handle, until_empty=True, stop=stop)
-    timer.cancel()
-    assert not stop.is_set()
+    queue.work(handle, until_empty=True)
     assert (ran, receipts.backlog().ready) == (list(range(1, 21)), 8)
     assert 1 <= caplog.text.count("acknowledged without its result") <= 2
     assert "failure could not be stored" in caplog.text

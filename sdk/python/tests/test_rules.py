@@ -55,7 +55,7 @@ def test_a_queue_has_the_shared_defaults() -> None:
     assert CASES["queue"] == {
         "proxy": _rules.QUEUE_PROXY,
         "qos": _rules.QUEUE_QOS,
-        "job_timeout": _rules.QUEUE_JOB_TIMEOUT,
+        "job_timeout": _rules.JOB_TIMEOUT,
         "stop_timeout": _rules.QUEUE_STOP_TIMEOUT,
         "interruption_grace": _rules.INTERRUPTION_GRACE,
         "last_pull_timeout": _rules.LAST_PULL_TIMEOUT,

@@ -124,15 +124,12 @@ def test_a_start_by_time_before_the_history_gives_a_gap(cluster: Cluster, client
 
 
 @pytest.mark.parametrize(
-    ("start", "until", "first"),
-    [("-2h", None, Gap()), ("time:-2h", "now", Gap()), ("time:-2h", None, Gap(8, 9))],
+    ("start", "until"), [("-2h", None), ("time:-2h", "now"), ("time:-2h", None)]
 )
-def test_a_start_with_the_prefix_time_gets_a_gap_without_sequences_only_with_until(
-    start: str, until: str | None, first: Gap
-) -> None:
+def test_each_start_at_a_time_gets_a_gap_without_sequences(start: str, until: str | None) -> None:
     body = 'event: start_gap\ndata: {}\n\nevent: gap\ndata: {"first":8,"last":9}\n\n'
     with node_with(f"Aqueduct-Until: seq:9\r\n\r\n{body}") as (client, _):
-        assert next(client.stream("c", start=start, until=until)) == first
+        assert next(client.stream("c", start=start, until=until)) == Gap()
 
 
 def test_times_may_be_datetimes_and_timedeltas(client: Client, channel: str) -> None:

@@ -7,6 +7,9 @@ import { distinctText } from "./arguments.js";
 import { Authority } from "./authority.js";
 import { Pool } from "./pool.js";
 
+/** The hosts of this machine, as `URL` writes them. */
+const LOCAL = /^(127(\.\d+){3}|0\.0\.0\.0|\[::1?\]|(.+\.)?localhost\.?)$/;
+
 /** By origin and CA. All clients share them, so a client that is dropped leaves nothing behind. */
 const sharedPools = new Map<string, Pool>();
 
@@ -53,7 +56,10 @@ export function addresses(urls: string | readonly string[], token = "", ca?: str
   const authority = ca === undefined ? undefined : new Authority(ca);
   return texts.map((text, index) => {
     const full = text.includes("://") ? text : `${authority ? "https" : "http"}://${text}`;
-    const url = /^https?:/i.test(full) && URL.canParse(full) ? new URL(full) : undefined;
+    let url = /^https?:/i.test(full) && URL.canParse(full) ? new URL(full) : undefined;
+    // Credentials cross a network in clear only after `http://`.
+    if (url && full !== text && (token.trim() || url.username || url.password) && !LOCAL.test(url.hostname))
+      url = new URL(`https://${text}`);
     // These are what remains of a password that was not percent-encoded.
     if (!url || url.search || url.hash || url.pathname.includes("@")) {
       throw new TypeError(`URL ${index + 1} is not the URL of a node's http port, as http://node1:7403 is`);

@@ -11,7 +11,6 @@ import type { Verdict } from "./leases.js";
 import type { JobFields, Log } from "./log.js";
 import { isFull, type Failure } from "./outcomes.js";
 import type { Progress } from "./progress.js";
-import type { ResultWriter } from "./result-writer.js";
 import { verdictFor, type Ending } from "./rules.js";
 import { inSentryScope, reportToSentry } from "./sentry.js";
 import type { Task } from "./source.js";
@@ -23,7 +22,6 @@ import type { WorkOptions } from "./work-options.js";
 export interface Shared {
   log: Log;
   steps: Steps;
-  results?: ResultWriter;
   options: WorkOptions;
   stop: AbortSignal;
   toJson?: ToJson;
@@ -99,7 +97,7 @@ export class Attempt {
       return true;
     }
     if (verdict.action === "release") return false;
-    if (verdict.action === "ack" && (events.length > 0 || this.shared.results)) {
+    if (verdict.action === "ack" && (events.length > 0 || source.results)) {
       const refusal = await this.#commit(events, value);
       if (!refusal) {
         source.leases.end(pulled);
@@ -115,7 +113,7 @@ export class Attempt {
     const isSettled = await source.leases.settle(pulled, verdict);
     const mayBeDead =
       verdict.action === "give_up" || (verdict.action !== "ack" && pulled.delivery >= source.maxDeliveries);
-    if (isSettled && mayBeDead) this.shared.results?.storeFailure(this.#fields);
+    if (isSettled && mayBeDead) source.results?.storeFailure(this.#fields);
     return true;
   }
 
@@ -131,7 +129,8 @@ export class Attempt {
   /** Acknowledges the job together with its follow-ups and its result. */
   #commit(events: string[], value: unknown): Promise<Failure | undefined> {
     const { source, pulled } = this.task;
-    const { steps, results } = this.shared;
+    const { steps } = this.shared;
+    const { results } = source;
     const ack = { channel: this.#fields.channel, proxy: this.#fields.proxy, token: pulled.token };
     const commit = (result?: string) => steps.commit(pulled.seq, ack, events, result);
     source.leases.expectEnd(pulled);
@@ -141,7 +140,7 @@ export class Attempt {
   /** Resolves without a value if the job is interrupted. */
   async #handle(): Promise<Handled | undefined> {
     const { jobTimeoutMs, stopTimeoutMs, interrupt } = this.shared.options;
-    if (jobTimeoutMs === undefined && stopTimeoutMs === undefined && !interrupt) return await this.#invoke();
+    if (jobTimeoutMs === Infinity && stopTimeoutMs === undefined && !interrupt) return await this.#invoke();
     const watch = new Watch(this.task, this.#job, jobTimeoutMs);
     const invoked = this.#invoke();
     const handled = await watch.untilInterrupted(invoked);
@@ -178,8 +177,8 @@ export class Attempt {
   }
 
   #noteProgress(value: unknown): void {
-    const { results, log } = this.shared;
-    if (!results) return log.warnOnce(NO_RESULTS);
+    const { results } = this.task.source;
+    if (!results) return this.shared.log.warnOnce(NO_RESULTS);
     // A handler that runs on must not overwrite the progress of the next attempt.
     if (this.#isOver || this.task.interruption) return;
     this.#progress ??= results.progressOf(this.#fields);

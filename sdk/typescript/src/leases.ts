@@ -36,14 +36,14 @@ export interface PullAnswer extends Partial<Settled> {
   deliveries: Pulled[];
   /** The settlement is carried out, and the pull has failed. */
   pull_error?: Problem;
+  /** The answer to the preference `results-after`. */
+  queue?: { keeps_results: boolean; last_seq: number };
 }
 
 /** The limit of the API. */
 export const LEASE_MS_MAX = 43_200_000;
 /** Each delay and each reason needs a request of its own. */
 const SETTLEMENTS_MAX = 16;
-/** Without a time limit for jobs, leases are renewed for so many lease times while the event loop is blocked. */
-const BLOCKED_LEASES_MAX = 10;
 /** A renewal without an answer is followed by another after this time. After an outage, a new leader waits only five seconds for one. */
 const RENEWAL_REPEAT_MS = 1_000;
 const ACK_KEY = JSON.stringify({ action: "ack" });
@@ -83,7 +83,7 @@ export class Leases {
     stop: AbortSignal,
     /** Whether a refused renewal interrupts its job. */
     private readonly interrupts: boolean,
-    private readonly jobTimeoutMs: number | undefined,
+    private readonly jobTimeoutMs: number,
   ) {
     this.#stopClock = new StopClock(stop);
     // A client without a cluster has no address.
@@ -99,7 +99,7 @@ export class Leases {
     this.#leaseMs = ms;
     // Renewals never get rarer, because leases of the former length may be held or on their way.
     const periodMs = renewalIntervalMs(ms, this.interrupts);
-    this.#thread?.watch(ms, Math.min(periodMs, this.#periodMs), this.jobTimeoutMs ?? BLOCKED_LEASES_MAX * ms);
+    this.#thread?.watch(ms, Math.min(periodMs, this.#periodMs), this.jobTimeoutMs);
     if (periodMs >= this.#periodMs) return;
     this.#periodMs = periodMs;
     this.#endRenewals();

@@ -5,7 +5,7 @@ import type { Problem } from "./errors.js";
 import {
   backOffMs,
   bodyOf,
-  DEFAULTS,
+  withDefaults,
   lack,
   matchesType,
   readTime,
@@ -37,6 +37,11 @@ export interface Entry extends Stored {
   reason: string;
 }
 
+/** What makes an event a repeat of another. */
+export function idOf({ source, id }: Sent): string {
+  return JSON.stringify([source, id]);
+}
+
 /** Keeps all events that it has accepted. */
 export class MemoryChannel {
   qos: Partial<Properties> = {};
@@ -52,15 +57,25 @@ export class MemoryChannel {
   ) {}
 
   get properties(): Properties {
-    return { ...DEFAULTS, ...this.qos };
+    return withDefaults(this.qos);
+  }
+
+  /** The event that still has this one's id. */
+  original(sent: Sent): Stored | undefined {
+    const first = this.#byId.get(idOf(sent));
+    return first && this.clock() - first.acceptedAt < this.properties.dedup_window ? first : undefined;
+  }
+
+  /** Lets a cancelled job be enqueued again. */
+  freeId({ event, seq }: Stored): void {
+    if (this.#byId.get(idOf(event))?.seq === seq) this.#byId.delete(idOf(event));
   }
 
   /** Stores an event and offers it to the proxies, unless it is a duplicate. */
   accept(sent: Sent): { seq: number; duplicate: boolean } {
     const time = this.clock();
-    const id = JSON.stringify([sent.source, sent.id]);
-    const first = this.#byId.get(id);
-    if (first && time - first.acceptedAt < this.properties.dedup_window) return { seq: first.seq, duplicate: true };
+    const first = this.original(sent);
+    if (first) return { seq: first.seq, duplicate: true };
     const event = sent.aqtimeoutms ? { ...sent, aqtimeoutms: String(sent.aqtimeoutms) } : sent;
     // The start time is on the real clock, which `advance` does not move.
     const dueAt = time + Math.max(Number(event.aqstartms ?? 0) - wallClock(), 0);
@@ -74,14 +89,16 @@ export class MemoryChannel {
       expiresAt: time + Number(event.aqtimeoutms ?? Infinity),
     };
     this.events.push(stored);
-    this.#byId.set(id, stored);
+    this.#byId.set(idOf(sent), stored);
     if (event.subject && this.qos.keep_last) this.#bySubject.set(event.subject, stored);
     this.proxies.forEach((proxy) => proxy.offer(stored));
     return { seq: stored.seq, duplicate: false };
   }
 
   /** The events that a new proxy gets. */
-  eventsFrom(start: string): Stored[] {
+  eventsFrom(start?: string): Stored[] {
+    // Events wait for the first proxy.
+    if (start === undefined) return this.proxies.size > 0 || this.qos.history_events === 0 ? [] : this.events;
     if (start !== "new" && this.qos.history_events === 0) lack("a start in a channel without history");
     if (start === "new" || start === "all") return start === "all" ? this.events : [];
     if (/^\d+$/.test(start)) return this.events.filter(({ seq }) => seq >= Number(start));
@@ -122,7 +139,7 @@ export class MemoryProxy {
   ) {}
 
   get properties(): Properties {
-    return { ...this.channel.properties, ...this.qos };
+    return withDefaults({ ...this.channel.qos, ...this.qos });
   }
 
   /** Takes an event if it selects its type. */
@@ -147,8 +164,9 @@ export class MemoryProxy {
   /** The events that wait for nothing but their time and a worker, in their order. */
   unblocked(time = this.channel.clock()): Entry[] {
     const { order_by_key, order_policy } = this.properties;
+    const isByPriority = order_policy === "priority" || (order_policy === "any" && !order_by_key);
     const entries = this.pending().toSorted((a, b) =>
-      order_policy === "priority" ? (b.event.aqpriority ?? 0) - (a.event.aqpriority ?? 0) : 0,
+      isByPriority ? (b.event.aqpriority ?? 0) - (a.event.aqpriority ?? 0) : 0,
     );
     // A key belongs to the event that has been delivered, or else to its first that is due.
     const claims = order_by_key
@@ -218,6 +236,7 @@ export class MemoryProxy {
       const entry = pending.find((each) => each.seq === seq);
       if (!entry) return { seq, was: "ended" };
       const was = entry.state === "in_flight" ? "running" : "waiting";
+      this.channel.freeId(entry);
       entry.state = "skipped";
       entry.reason = "The job was cancelled.";
       return { seq, was };

@@ -5,8 +5,17 @@ import { TOO_LATE } from "./calls.js";
 import { EVENTS_MAX } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
 import { parse, stringify } from "./json.js";
-import { MemoryChannel, MemoryProxy } from "./memory-channel.js";
-import { checkEvent, checkName, lack, readQos, refuse, type Properties, type Sent } from "./memory-rules.js";
+import { idOf, MemoryChannel, MemoryProxy } from "./memory-channel.js";
+import {
+  checkEvent,
+  checkName,
+  checkRepeat,
+  lack,
+  readQos,
+  refuse,
+  type Properties,
+  type Sent,
+} from "./memory-rules.js";
 import { statusOf } from "./memory-status.js";
 import { Nodes, type Request } from "./nodes.js";
 import type { Outcome } from "./outcomes.js";
@@ -24,8 +33,15 @@ const WAIT_MS = 5;
 const DELIVERIES_MAX = 100;
 const ACTIONS = ["ack", "nack", "touch", "give_up", "release", "snooze"];
 
-function report(properties: Properties): object {
-  return { properties: Object.entries(properties).map(([property, effective]) => ({ property, effective })) };
+function report({ properties, qos }: MemoryChannel | MemoryProxy): object {
+  const own = (name: string) => qos[name as keyof Properties] ?? null;
+  return {
+    properties: Object.entries(properties).map(([property, effective]) => ({
+      property,
+      effective,
+      own: own(property),
+    })),
+  };
 }
 
 function differs(wanted: Partial<Properties>, properties: Properties): boolean {
@@ -65,7 +81,7 @@ export class MemoryNodes extends Nodes {
       return { value: parse<T>(stringify(await this.#answer(request))) };
     } catch (error) {
       if (!(error instanceof AqueductError)) throw error;
-      return { problem: error, status: error.status, isFinal: true, mayHaveEffect: false };
+      return { problem: error, status: error.status, results: error.results, isFinal: true, mayHaveEffect: false };
     }
   }
 
@@ -89,14 +105,11 @@ export class MemoryNodes extends Nodes {
       case "PUT":
         return this.#ensureChannel(name, parse(body));
       case "GET qos":
-        return report(this.channel(name).properties);
+        return report(this.channel(name));
       case "PATCH qos":
         return Object.assign(this.channel(name).qos, readQos(parse(body), "channel"));
       case "POST events":
-        return this.#transact({
-          ack: [],
-          publish: [parse<Sent | Sent[]>(body)].flat().map((event) => ({ channel: name, event })),
-        });
+        return this.#publish(name, [parse<Sent | Sent[]>(body)].flat());
       case "GET events *":
         return { event: this.channel(name).events[Number(item) - 1].event };
       case "GET explain":
@@ -111,7 +124,7 @@ export class MemoryNodes extends Nodes {
         return this.#ensureProxy(this.channel(name), item, parse(body));
       case "GET proxies *": {
         const proxy = this.#proxy(name, item);
-        return { ...report(proxy.properties), types: proxy.types, backlog: proxy.backlog() };
+        return { ...report(proxy), types: proxy.types, backlog: proxy.backlog() };
       }
       case "PATCH proxies * qos":
         return Object.assign(this.#proxy(name, item).qos, readQos(parse(body), "proxy"));
@@ -123,10 +136,14 @@ export class MemoryNodes extends Nodes {
       case "POST proxies * pull": {
         const { max, settle: settlement } = parse<{ max: number; settle?: Settlement }>(body);
         const proxy = this.#proxy(name, item);
-        if (settlement) return this.#settleAndPull(proxy, settlement, max);
+        const queue = () => ({
+          keeps_results: this.#channels.get(`${name}.results`)?.qos.keep_last ?? false,
+          last_seq: 0,
+        });
+        if (settlement) return { ...this.#settleAndPull(proxy, settlement, max), queue: queue() };
         const deliveries = this.#pull(proxy, max);
         if (deliveries.length === 0) await wait();
-        return { deliveries };
+        return { deliveries, queue: queue() };
       }
       case "GET proxies * jobs status": {
         const id = String(query.get("id"));
@@ -170,10 +187,10 @@ export class MemoryNodes extends Nodes {
     name: string,
     settings: { qos: Qos; from?: string | number; types: string[]; filter?: string },
   ): object {
-    const { from = "new", types, filter } = settings;
+    const { from, types, filter } = settings;
     checkName(name);
     if (filter) lack("filters");
-    const events = channel.eventsFrom(String(from));
+    const events = channel.eventsFrom(from?.toString());
     const qos = readQos(settings.qos, "proxy");
     const found = channel.proxies.get(name);
     if (found) {
@@ -189,11 +206,40 @@ export class MemoryNodes extends Nodes {
     return {};
   }
 
-  #transact({ ack, publish }: { ack: Ack[]; publish: Addressed[] }): object {
+  #channelsOf(publish: Addressed[]): MemoryChannel[] {
     if (publish.length > EVENTS_MAX) refuse(400, "bad_request", `a request takes at most ${EVENTS_MAX} events`);
     if (publish.some(({ expect }) => expect !== undefined)) lack("`expect`");
     const channels = publish.map(({ channel }) => this.channel(channel));
     publish.forEach(({ event }) => checkEvent(event));
+    return channels;
+  }
+
+  /** A conflict of ids refuses only its own event. */
+  #publish(name: string, events: Sent[]): object {
+    const channels = this.#channelsOf(events.map((event) => ({ channel: name, event })));
+    const results = events.map((event, index) => {
+      try {
+        checkRepeat(event, channels[index].original(event));
+      } catch (error) {
+        const { code, message, hint } = error as AqueductError;
+        return { error: { code, message, hint } };
+      }
+      return channels[index].accept(event);
+    });
+    const errors = results.flatMap((result) => ("error" in result ? [result.error] : []));
+    if (errors.length === 0) return { accepted: results };
+    const code = errors.length === results.length ? "id_conflict" : "partly_accepted";
+    throw new AqueductError({ ...errors[0], code }, 409, results);
+  }
+
+  #transact({ ack, publish }: { ack: Ack[]; publish: Addressed[] }): object {
+    const channels = this.#channelsOf(publish);
+    const earlier = new Map<string, { event: Sent }>();
+    for (const [index, { channel, event }] of publish.entries()) {
+      if (!channels[index].properties.dedup_window) continue;
+      checkRepeat(event, channels[index].original(event) ?? earlier.get(channel + idOf(event)));
+      earlier.set(channel + idOf(event), { event });
+    }
     for (const { channel, proxy, token } of ack) {
       const refusal = this.#proxy(channel, proxy).refusalOf(token);
       if (refusal) throw new AqueductError(refusal, 409);

@@ -16,15 +16,15 @@ export type Sent = Listed["event"] & {
 };
 
 /** The properties that exist here, with their defaults. */
-export const DEFAULTS = {
+const DEFAULTS = {
   dedup_window: 120_000,
   keep_last: false,
   keep_last_age: 0,
   history_events: Number.MAX_SAFE_INTEGER,
   ack_wait: 30_000,
-  max_deliveries: 0,
+  max_deliveries: 25,
   redelivery_delay: "0",
-  redelivery_delay_max: 0,
+  redelivery_delay_max: 3_600_000,
   order_policy: "any",
   order_by_key: false,
 };
@@ -35,6 +35,18 @@ const DAY_MS = 86_400_000;
 const UNITS_MS: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: DAY_MS };
 const EVENT_BYTES_MAX = 1 << 20;
 const ONLY_OF_CHANNELS = ["dedup_window", "keep_last", "keep_last_age", "history_events"];
+/** The members that may differ between an event and its repeat, and those of its body. */
+const UNCOMPARED = [
+  "time",
+  "traceparent",
+  "tracestate",
+  "aqpriority",
+  "aqstartms",
+  "aqtimeoutms",
+  "datacontenttype",
+  "data",
+  "data_base64",
+];
 const TEXTS = ["id", "source", "type", "subject", "datacontenttype"];
 
 /** Each gives `undefined` for a text that it does not take. */
@@ -101,6 +113,29 @@ export function bodyOf({ data, data_base64, datacontenttype }: Sent): Buffer {
   return Buffer.from(typeof data === "string" && !isJsonType(datacontenttype) ? data : stringify(data));
 }
 
+/** The properties in effect. Some defaults depend on other properties. */
+export function withDefaults(qos: Partial<Properties>): Properties {
+  return {
+    ...DEFAULTS,
+    ...(qos.order_by_key && { max_deliveries: 0 }),
+    ...(qos.redelivery_delay !== undefined && { redelivery_delay_max: 0 }),
+    ...qos,
+  };
+}
+
+/** Refuses another event under the id of `first`, which has no sequence yet if it is of the same transaction. */
+export function checkRepeat(event: Sent, first?: { event: Sent; seq?: number }): void {
+  const attributes = (of: Sent) =>
+    JSON.stringify(
+      Object.entries(of)
+        .filter(([name]) => !UNCOMPARED.includes(name))
+        .sort(),
+    );
+  if (!first || (attributes(event) === attributes(first.event) && bodyOf(event).equals(bodyOf(first.event)))) return;
+  const owner = first.seq ? `event ${first.seq}, which is stored and` : "an earlier event that";
+  refuse(409, "id_conflict", `the id belongs to ${owner} has other content`);
+}
+
 /** Refuses an event that a node with the default settings would not take. */
 export function checkEvent(event: Sent): void {
   for (const [name, value] of Object.entries(event)) {
@@ -130,6 +165,6 @@ export function backOffMs({ redelivery_delay, redelivery_delay_max }: Properties
   const steps = redelivery_delay === "0" ? [] : redelivery_delay.split("/").map(Number);
   if (failures <= steps.length) return steps[failures - 1];
   const last = steps.at(-1) ?? 0;
-  const maxMs = redelivery_delay_max || (steps.length === 0 ? 60_000 : last);
+  const maxMs = redelivery_delay_max || last;
   return Math.max(last, Math.min((last || 500) * 2 ** (failures - steps.length), maxMs));
 }

@@ -1,4 +1,4 @@
-// Warnings of calls that are valid, but probably not what was meant.
+// Calls that are valid, but probably not what was meant.
 
 import { typeName } from "./arguments.js";
 import type { Log } from "./log.js";
@@ -6,8 +6,8 @@ import type { Log } from "./log.js";
 /** The options whose names ordinary data is unlikely to have. */
 const TELLING = ["delayMs", "expiresInMs", "zone", "noOverlap", "deadlineMs"];
 
-/** The log of each worker that runs in this process. */
-export const workerLogs = new Map<object, Log>();
+/** The workers that run in this process. */
+export const runningWorkers = new Set<object>();
 
 /** Warns if a call has no options, and its data consists of some of the `known` ones. */
 export function warnOfOptionsAsData(
@@ -27,9 +27,9 @@ export function warnOfOptionsAsData(
   }
 }
 
-/** Warns of a publish on a hand-made delivery, unless no worker runs, as in the test of a handler. */
-export function warnOfUnsentPublish(channel: string): void {
-  const message = `the event for '${channel}' is not sent, because its delivery comes from makeDelivery`;
-  for (const log of workerLogs.values())
-    log.warn({ message, hint: "publish on the delivery that the worker gave to the handler" });
+/** Refuses a publish on a hand-made delivery, unless no worker runs, as in the test of a handler. */
+export function refuseUnsentPublish(channel: string): void {
+  if (runningWorkers.size === 0) return;
+  const cause = `no worker would send the event for '${channel}', because its delivery comes from makeDelivery`;
+  throw new TypeError(`${cause}; publish on the delivery that the worker gave to the handler`);
 }

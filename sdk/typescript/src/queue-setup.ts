@@ -7,7 +7,16 @@ import type { Log } from "./log.js";
 import type { Send } from "./nodes.js";
 import type { QueueOptions } from "./queue.js";
 import { QUEUE } from "./rules.js";
-import { ensureChannel, ensureProxy, reportRequest, type Qos } from "./settings.js";
+import {
+  ensureChannel,
+  ensureProxy,
+  reportRequest,
+  type ChannelOptions,
+  type ProxyReport,
+  type Qos,
+} from "./settings.js";
+
+type Changes = Pick<ChannelOptions, "update" | "acceptLosses">;
 
 /** A channel or the proxy of a queue. */
 interface Part {
@@ -17,7 +26,7 @@ interface Part {
   qos: Qos;
   /** What it gets besides, if it is new. */
   defaults: Qos;
-  ensure(send: Send, qos: Qos, update?: boolean): Promise<void>;
+  ensure(send: Send, qos: Qos, changes?: Changes): Promise<void>;
   /** A user who only enqueues needs no right on it. */
   isOptional?: boolean;
 }
@@ -28,13 +37,13 @@ function channelPart(name: string, qos: Qos, defaults: Qos = {}): Part {
     report: `${path}/qos`,
     qos,
     defaults,
-    ensure: (send, qos, update) => ensureChannel(send, path, { qos, update }),
+    ensure: (send, qos, changes) => ensureChannel(send, path, { qos, ...changes }),
   };
 }
 
 function proxyPart(channel: string, qos: Qos, ofChannel: Qos): Part {
   const path = proxyPath(channel, QUEUE.proxy);
-  const ensure: Part["ensure"] = (send, qos, update) => ensureProxy(send, path, { qos, update, start: "all" });
+  const ensure: Part["ensure"] = (send, qos, changes) => ensureProxy(send, path, { qos, ...changes, start: "all" });
   // A proxy's own default would hide what the program has given for the channel.
   const defaults = Object.fromEntries(Object.entries(QUEUE.qos).filter(([name]) => !(name in ofChannel)));
   return { report: path, qos, defaults, ensure };
@@ -50,21 +59,43 @@ async function refusalOf(call: Promise<unknown>, ...statuses: number[]): Promise
   }
 }
 
+/** A property's name in a form that is the same for `order_policy` and `OrderPolicy`. */
+function plainName(name: string): string {
+  return name.replace(/[_-]/g, "").toLowerCase();
+}
+
+/** The given properties that have no stored value, or only the default of a new queue. */
+async function unchosen(send: Send, part: Part): Promise<Qos> {
+  const { properties } = await send<ProxyReport>(reportRequest(part.report));
+  const chosen = new Set(properties.filter(({ own }) => own !== null).map(({ property }) => plainName(property)));
+  for (const [name, value] of Object.entries(part.defaults)) {
+    if (!(await refusalOf(part.ensure(send, { [name]: value }), 403, 409))) chosen.delete(plainName(name));
+  }
+  return Object.fromEntries(Object.entries(part.qos).filter(([name]) => !chosen.has(plainName(name))));
+}
+
 /** The settings of a queue. */
 export class QueueSetup {
   /** The name of the channel of results, if the queue keeps them. */
   readonly results?: string;
   readonly #parts: Part[];
-  readonly #update?: boolean;
+  readonly #changes: Changes;
 
   constructor(
     private readonly name: string,
     options: QueueOptions | undefined,
     private readonly log: Log,
   ) {
-    const { keepResults, qos, channelQos, update } = given(options, ["keepResults", "qos", "channelQos", "update"]);
+    const { keepResults, qos, channelQos, update, acceptLosses } = given(options, [
+      "keepResults",
+      "qos",
+      "channelQos",
+      "update",
+      "acceptLosses",
+    ]);
     checkType("update", update, "boolean");
-    this.#update = update;
+    checkType("acceptLosses", acceptLosses, "boolean");
+    this.#changes = { update, acceptLosses };
     const ofChannel = givenEntries("channelQos", channelQos);
     this.#parts = [channelPart(name, ofChannel), proxyPart(name, givenEntries("qos", qos), ofChannel)];
     if (keepResults === undefined) return;
@@ -76,12 +107,12 @@ export class QueueSetup {
     this.#parts.push({ ...part, isOptional: true });
   }
 
-  /** Creates what is missing. */
-  async ensure(send: Send): Promise<void> {
-    for (const part of this.#parts) await this.#ensurePart(send, part);
+  /** Creates what is missing. A worker throws if somebody has chosen another value. A refused job could be lost. */
+  async ensure(send: Send, isWorker = false): Promise<void> {
+    for (const part of this.#parts) await this.#ensurePart(send, part, isWorker);
   }
 
-  async #ensurePart(send: Send, part: Part): Promise<void> {
+  async #ensurePart(send: Send, part: Part, isWorker: boolean): Promise<void> {
     const unseen = await refusalOf(send(reportRequest(part.report)), 403, 404);
     // The user may still have the right for its own call, which otherwise says what is lacking.
     if (unseen?.status === 403) return;
@@ -93,9 +124,14 @@ export class QueueSetup {
       if (!refusal.code.endsWith("_exists")) throw refusal;
     }
     if (Object.keys(part.qos).length === 0) return;
-    const refusal = await refusalOf(part.ensure(send, part.qos, this.#update), 403, 409);
+    const { update } = this.#changes;
+    const statuses = !update ? [403, 409] : isWorker ? [] : [403];
+    if (!(await refusalOf(part.ensure(send, part.qos, this.#changes), ...statuses))) return;
+    await part.ensure(send, await unchosen(send, part), { ...this.#changes, update: true });
+    const refusal = await refusalOf(part.ensure(send, part.qos), 403, 409);
     if (!refusal) return;
-    const message = `queue '${this.name}' keeps its present settings: ${refusal.message}`;
-    this.log.warnOnce({ message, hint: "to change them, give it update: true, as a user with the right manage" });
+    const hint = "give the present values or none, or update: true as a user with the right manage";
+    if (isWorker) throw new AqueductError({ code: refusal.code, message: refusal.message, hint }, refusal.status);
+    this.log.warnOnce({ message: `queue '${this.name}' keeps its present settings: ${refusal.message}`, hint });
   }
 }

@@ -23,11 +23,16 @@ export interface QueueOptions {
   qos?: Qos;
   /** Properties of the channel. */
   channelQos?: Qos;
-  /** If the queue exists with other settings, changes those that are given here. Without it, they are only logged. */
+  /**
+   * Changes a property for which somebody has chosen another value. Otherwise `work` then throws, and other calls log
+   * the difference. A property without a chosen value is always set.
+   */
   update?: boolean;
+  /** Lets a change lose events. Otherwise such a change is refused. */
+  acceptLosses?: boolean;
 }
 
-/** How a queue's worker runs. It has `interrupt`, a `jobTimeoutMs` of 30 minutes and a `stopTimeoutMs` of 25 s. `Infinity` lifts a limit. */
+/** How a queue's worker runs. It has `interrupt` and a `stopTimeoutMs` of 25 s. `Infinity` lifts a limit. */
 export type QueueWorkOptions = Omit<WorkOptions, "results">;
 
 /** What it returns is the job's result. Throwing fails the attempt; see also `Retry`, `Snooze` and `GiveUp`. */
@@ -115,10 +120,10 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
     handler: QueueHandler<Data, Result> | QueueHandlers<Data, Result>,
     options?: QueueWorkOptions,
   ): Promise<void> {
-    const { jobTimeoutMs, stopTimeoutMs } = QUEUE;
+    const { stopTimeoutMs } = QUEUE;
     await this.#backend.work(
       [this.name, QUEUE.proxy, handler as WorkSource[2]],
-      { interrupt: true, jobTimeoutMs, stopTimeoutMs, ...given(options, WORK_OPTIONS), results: this.#setup.results },
+      { interrupt: true, stopTimeoutMs, ...given(options, WORK_OPTIONS), results: this.#setup.results },
       { prepare: (stop) => this.#prepare(stop), onUnknownType: (job) => this.#snoozeUnknown(job) },
     );
   }
@@ -175,7 +180,10 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
   /** A worker waits for the cluster for as long as it takes. */
   async #prepare(stop: AbortSignal): Promise<void> {
     try {
-      await this.#setup.ensure((request) => call(this.#backend.nodes, request, { signal: stop, isEndless: true }));
+      await this.#setup.ensure(
+        (request) => call(this.#backend.nodes, request, { signal: stop, isEndless: true }),
+        true,
+      );
     } catch (error) {
       if (!stop.aborted) throw error;
     }
@@ -200,8 +208,6 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
 
   #results(): string {
     if (this.#setup.results) return this.#setup.results;
-    throw new TypeError(
-      `queue '${this.name}' keeps no results or progress; give it keepResults, such as "1d", here and in its workers`,
-    );
+    throw new TypeError(`queue '${this.name}' keeps no results or progress; give it keepResults, such as "1d"`);
   }
 }

@@ -1,4 +1,4 @@
-// Stores the results, the failures and the progress of a worker's jobs, without ever holding one up.
+// Stores the results, the failures and the progress of a worker's jobs. A job waits only for its result.
 
 import { channelPath } from "./addresses.js";
 import { Background } from "./background.js";
@@ -60,8 +60,8 @@ export class ResultWriter {
   }
 
   /**
-   * Has `commit` acknowledge a job with its value, or else with a failure that says why not, or else with neither.
-   * Resolves with a refusal of the job's follow-ups.
+   * Has `commit` acknowledge a job with its value, or else with a failure that says why no run could store that.
+   * It has neither only if the channel was removed, or refuses that failure too. Resolves with any other refusal.
    */
   async commit(
     job: JobFields,
@@ -70,15 +70,15 @@ export class ResultWriter {
     commit: (result?: string) => Promise<Refusal | undefined>,
   ): Promise<Failure | undefined> {
     if (followUps.length === EVENTS_MAX) {
-      this.#warnUnstored(`a job has published ${EVENTS_MAX} events, which is all that a transaction takes`);
-      return await commit();
+      const message = `a job with a result can publish at most ${EVENTS_MAX - 1} events`;
+      return { problem: { code: "bad_request", message, hint: "split it" }, isFinal: true, mayHaveEffect: false };
     }
     let refusal = await commit(this.#encodeResult(job, value, followUps));
     if (refusal?.isOfResult && isBadEvent(refusal)) {
       refusal = await commit(this.#encodeUnstorable(job, new AqueductError(refusal.problem, refusal.status)));
     }
-    if (!refusal?.isOfResult) return refusal;
-    this.#warnUnstored(refusal.problem.message);
+    if (!refusal?.isOfResult || !(isBadEvent(refusal) || refusal.problem.code === "unknown_channel")) return refusal;
+    this.nodes.log.warn({ message: `jobs end without a result in '${this.channel}'`, hint: refusal.problem.message });
     return await commit();
   }
 
@@ -100,14 +100,6 @@ export class ResultWriter {
     this.nodes.log.write(`event ${job.seq} is done, but its result could not be stored`, error, { ...job });
     const reason = asReason(`the result could not be stored: ${describe(error)}`);
     return encodeFor({ channel: this.channel, data: { reason }, ...optionsOf(FAILURE, job) }).json;
-  }
-
-  #warnUnstored(cause: string): void {
-    // A node's message may have counts, which would make each warning a new one.
-    this.nodes.log.warn(
-      { message: `jobs end without a result in '${this.channel}'`, hint: cause },
-      `results ${this.channel}`,
-    );
   }
 
   /** What sends the progress of a job. */

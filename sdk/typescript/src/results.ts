@@ -69,8 +69,7 @@ export function progressSubject(id: string): string {
 
 /** The error for a job that has succeeded without a result. */
 export function noResult(id: string): AqueductError {
-  const hint =
-    "the result is older than keepResults, the channel of results was full, or the job's worker keeps no results";
+  const hint = "the result is older than keepResults, or the job ran before the queue kept results";
   return new AqueductError({ code: "not_found", message: `the job '${id}' is done, but has no stored result`, hint });
 }
 

@@ -26,11 +26,13 @@ export const RESULT = "aqueduct.result";
 export const FAILURE = "aqueduct.failure";
 export const PROGRESS = "aqueduct.progress";
 
+/** The default of a worker's `jobTimeoutMs`. */
+export const JOB_TIMEOUT_MS = 1_800_000;
+
 /** The defaults of a queue. */
 export const QUEUE = {
   proxy: "workers",
   qos: { max_deliveries: 25, redelivery_delay_max: "1h" },
-  jobTimeoutMs: 1_800_000,
   stopTimeoutMs: 25_000,
 };
 

@@ -14,11 +14,13 @@ export interface ChannelOptions {
   qos?: Qos;
   /** If it exists with other settings, changes those that this call gives. The others stay. */
   update?: boolean;
+  /** Lets a change lose events. Otherwise such a change is refused. */
+  acceptLosses?: boolean;
 }
 
 /** The settings of a durable consumer. */
 export interface ProxyOptions extends ChannelOptions {
-  /** Where a new proxy starts: by default `new`. */
+  /** Where a new proxy starts. By default a channel's first one gets the events that have waited, and others `new` ones. */
   start?: Position;
   /** By default all, as with an empty list. */
   types?: string | readonly string[];
@@ -38,7 +40,7 @@ export interface Backlog {
 
 /** What a node says of a proxy. */
 export interface ProxyReport {
-  properties: { property: string; effective: unknown }[];
+  properties: { property: string; effective: unknown; own: unknown }[];
   types: string[];
   filter?: string | null;
   backlog: Backlog;
@@ -54,14 +56,23 @@ interface Described {
 
 /** Creates the channel at `path`, or updates it if asked to. */
 export async function ensureChannel(send: Send, path: string, options?: ChannelOptions): Promise<void> {
-  const { qos, update } = given(options, ["qos", "update"]);
+  const { qos, update, acceptLosses } = given(options, ["qos", "update", "acceptLosses"]);
+  const query = consent(acceptLosses);
   const properties = givenEntries("qos", qos);
-  if (await differs(send, path, { qos: properties }, update)) await changeQos(send, path, properties);
+  if (await differs(send, path, { qos: properties }, update)) await changeQos(send, `${path}/qos${query}`, properties);
 }
 
 /** Creates the proxy at `path`, or updates it if asked to. */
 export async function ensureProxy(send: Send, path: string, options?: ProxyOptions): Promise<void> {
-  const { qos, start, types, filter, update } = given(options, ["qos", "start", "types", "filter", "update"]);
+  const { qos, start, types, filter, update, acceptLosses } = given(options, [
+    "qos",
+    "start",
+    "types",
+    "filter",
+    "update",
+    "acceptLosses",
+  ]);
+  const query = consent(acceptLosses);
   checkType("filter", filter, "string");
   const properties = givenEntries("qos", qos);
   const add = typeList(types);
@@ -82,11 +93,11 @@ export async function ensureProxy(send: Send, path: string, options?: ProxyOptio
     !(types !== undefined && add.length === 0 && current.types.length > 0)
   )
     return;
-  await changeQos(send, path, properties);
+  await changeQos(send, `${path}/qos${query}`, properties);
   // A node removes before it adds, in one step.
-  if (types !== undefined) await send(change("PATCH", `${path}/types`, { add, remove: current.types }));
+  if (types !== undefined) await send(change("PATCH", `${path}/types${query}`, { add, remove: current.types }));
   if (filter !== undefined)
-    await send(filter ? change("PUT", `${path}/filter`, { filter }) : change("DELETE", `${path}/filter`));
+    await send(filter ? change("PUT", `${path}/filter${query}`, { filter }) : change("DELETE", `${path}/filter`));
 }
 
 /** Creates what is missing. Returns whether it exists with other settings, which without `update` is an error. */
@@ -101,8 +112,14 @@ async function differs(send: Send, path: string, settings: Described, update?: b
   }
 }
 
+/** The query of a change. A node of release 0.6.0 would refuse the parameter. */
+function consent(acceptLosses?: boolean): string {
+  checkType("acceptLosses", acceptLosses, "boolean");
+  return acceptLosses ? "?accept_losses=true" : "";
+}
+
 async function changeQos(send: Send, path: string, qos: Qos): Promise<void> {
-  if (Object.keys(qos).length > 0) await send(change("PATCH", `${path}/qos`, qos));
+  if (Object.keys(qos).length > 0) await send(change("PATCH", path, qos));
 }
 
 /** A request that changes settings. */

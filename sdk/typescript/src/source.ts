@@ -9,7 +9,8 @@ import type { Handler } from "./handlers.js";
 import { LEASE_MS_MAX, Leases, type Lease, type PullAnswer } from "./leases.js";
 import type { Nodes, Request } from "./nodes.js";
 import { Pin } from "./pin.js";
-import { LAST_PULL_MS } from "./rules.js";
+import type { ResultWriter } from "./result-writer.js";
+import { LAST_PULL_MS, QUEUE } from "./rules.js";
 import { backlogOf, propertiesOf, reportRequest, type ProxyReport } from "./settings.js";
 import { onAbort, type Cancellation } from "./signals.js";
 import { after, now } from "./timers.js";
@@ -40,6 +41,12 @@ export class Source {
   maxDeliveries = Infinity;
   /** Until then, a pull that was cancelled and not repeated may take events: the leader learns of a closed connection late or never. */
   pullOpenUntil = -Infinity;
+  /** Where its jobs' results go. The worker sets it. */
+  results?: ResultWriter;
+  /** Whether a pull has found that the queue keeps results, although the worker was given no channel for them. */
+  hasFoundResults = false;
+  /** The queue kept no results when this was its newest job. */
+  #noResultsThrough = 0;
   readonly #pin: Pin;
   /** Ends the calls after the stop. They share it, because a signal is costly to make. */
   readonly #cancel = new AbortController();
@@ -52,7 +59,7 @@ export class Source {
     readonly handler: Handler,
     private readonly worker: string,
     private readonly stop: AbortSignal,
-    private readonly options: { interrupt?: boolean; jobTimeoutMs?: number },
+    private readonly options: { interrupt?: boolean; jobTimeoutMs: number },
   ) {
     this.path = proxyPath(channel, proxy);
     this.#pin = new Pin(nodes.addresses.length);
@@ -72,6 +79,7 @@ export class Source {
 
   #adopt(proxy: ProxyReport): void {
     const values = propertiesOf(proxy);
+    this.#noResultsThrough = 0;
     this.maxDeliveries = Number(values.max_deliveries) || Infinity;
     this.leases.leaseMs = Math.min(Number(values.ack_wait), LEASE_MS_MAX);
   }
@@ -105,6 +113,10 @@ export class Source {
       return joined ?? (cancellation.isCancelled ? TOO_LATE : await attempt());
     });
     if (!answer && open > 0) await this.#giveBackLast(id, max, waitMs, asked);
+    if (answer?.queue && this.#seeksResults) {
+      this.#noResultsThrough = answer.queue.last_seq;
+      this.hasFoundResults = answer.queue.keeps_results;
+    }
     const since = now();
     const tasks = (answer?.deliveries ?? []).map((pulled) => ({ source: this, pulled, since }));
     tasks.forEach((task) => this.leases.hold(task));
@@ -142,6 +154,10 @@ export class Source {
     }
   }
 
+  get #seeksResults(): boolean {
+    return this.proxy === QUEUE.proxy && !this.results && !this.hasFoundResults;
+  }
+
   #pullRequest(id: string, max: number, waitMs: number, settle?: object): Request {
     const body = {
       id,
@@ -156,7 +172,9 @@ export class Source {
     return {
       method: "POST",
       path: `${this.path}/pull`,
-      headers: { prefer: "body-once" },
+      headers: {
+        prefer: this.#seeksResults ? `body-once, results-after=${this.#noResultsThrough}` : "body-once",
+      },
       body: JSON.stringify(body),
       expects: "deliveries",
       waitMs,

@@ -34,8 +34,6 @@ interface Target {
   path: string;
   eventsPath: string;
   until: string;
-  /** Whether the reader gets a gap without sequences. */
-  takesStartGap: boolean;
 }
 
 /** Checks the options, and returns the events of the channel at `path` and what is missing among them. */
@@ -50,9 +48,7 @@ export function stream<T>(nodes: Nodes, path: string, options?: StreamOptions): 
   const from = positionText("start", start);
   const query = new URLSearchParams({ from, filter });
   typeList(types).forEach((type) => query.append("type", type));
-  // A start with `time:` and no end gets only gaps with sequences, and the node warns instead.
-  const takesStartGap = until !== "" || !/^time:/i.test(from);
-  const target = { path, eventsPath: `${path}/events?${query}`, until: positionText("until", until), takesStartGap };
+  const target = { path, eventsPath: `${path}/events?${query}`, until: positionText("until", until) };
   const ended = new AbortController();
   const items = read<T>(nodes, target, ended, signal);
   // A generator's own `return` and `throw` would wait for the next event of a quiet channel.
@@ -78,7 +74,7 @@ async function* read<T>(
 
 async function* readUntil<T>(
   nodes: Nodes,
-  { path, eventsPath, until, takesStartGap }: Target,
+  { path, eventsPath, until }: Target,
   signal: AbortSignal,
 ): AsyncGenerator<Event<T> | Gap> {
   const patience = { signal, isCallers: true, isEndless: true };
@@ -125,7 +121,7 @@ async function* readUntil<T>(
         if (event === undefined) yield readEvent<T>(parse<Listed>(data));
         if (event === "gap")
           yield { kind: "gap", ...parse<{ first: number; last: number }>(data), channelRemade: false };
-        if (event === "start_gap" && takesStartGap) yield { kind: "gap", channelRemade: false };
+        if (event === "start_gap") yield { kind: "gap", channelRemade: false };
         if (event === "warning") nodes.log.warn(parse<Warning>(data));
         if (event === "filter_errors") {
           nodes.log.warn({ message: "the filter fails", hint: JSON.stringify(JSON.parse(data).latest) });

@@ -133,7 +133,7 @@ export class Steps {
     this.#stopClock = new StopClock(stop);
   }
 
-  /** Resolves with the refusal, or without if the worker has nothing more to do for the job. Only follow-ups wait for room. */
+  /** Resolves with the refusal, or without if the worker has nothing more to do for the job. It waits for room. */
   async commit(seq: number, ack: Ack, followUps: string[], result?: string): Promise<Refusal | undefined> {
     const events = result ? [...followUps, result] : followUps;
     const step = { id: randomUUID(), seq, ack, events, hasResult: result !== undefined, endedAt: now() };
@@ -143,12 +143,12 @@ export class Steps {
       this.#queue.push({ ...step, finish });
       if (!this.#isSending) void this.#sendAll();
     });
-    while (refusal && isFull(refusal) && !refusal.isOfResult && mayWait()) {
+    while (refusal && isFull(refusal) && mayWait()) {
       this.nodes.log.warn({ message: refusal.problem.message, hint: "trying again" });
       await this.#resends.run(async () => {
         if (!mayWait()) return;
         refusal = await this.#call([step]);
-        if (refusal && !refusal.isOfResult) await pause(FULL_PAUSE_MS);
+        if (refusal && isFull(refusal)) await pause(FULL_PAUSE_MS);
       });
     }
     if (!refusal || !NOT_OURS.includes(refusal.problem.code)) return refusal;

@@ -2,6 +2,7 @@
 
 import { checkType, given } from "./arguments.js";
 import type { Handlers, Middleware } from "./handlers.js";
+import { JOB_TIMEOUT_MS } from "./rules.js";
 
 /** A proxy of `workMany`, with one handler or one for each type. */
 export type WorkSource = readonly [channel: string, proxy: string, handler: Handlers[string] | Handlers];
@@ -12,7 +13,10 @@ export interface WorkOptions {
   concurrency?: number;
   /** Stops the worker. Without it, SIGTERM and SIGINT do. */
   signal?: AbortSignal;
-  /** A job that takes longer has failed, and frees its slot. Its handler runs on, unless it heeds the delivery's `signal`. */
+  /**
+   * A job that takes longer has failed, and frees its slot: 30 minutes, which `Infinity` lifts.
+   * Its handler runs on, unless it heeds the delivery's `signal`.
+   */
   jobTimeoutMs?: number;
   /** Also aborts a job's `signal` when the job is cancelled, given up or has lost its lease: false. */
   interrupt?: boolean;
@@ -38,9 +42,12 @@ export const WORK_OPTIONS = [
 ] as const;
 const CONCURRENCY_MAX = 10_000;
 
+/** The options with their defaults. */
+export type ReadWorkOptions = WorkOptions & { concurrency: number; jobTimeoutMs: number };
+
 /** Adds the defaults, and refuses a wrong option. */
-export function readWorkOptions(options?: WorkOptions): WorkOptions & { concurrency: number } {
-  const read = { concurrency: 1, ...given(options, [...WORK_OPTIONS, "results"]) };
+export function readWorkOptions(options?: WorkOptions): ReadWorkOptions {
+  const read = { concurrency: 1, jobTimeoutMs: JOB_TIMEOUT_MS, ...given(options, [...WORK_OPTIONS, "results"]) };
   const { concurrency, jobTimeoutMs, stopTimeoutMs } = read;
   if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
     throw new RangeError(`concurrency must be from 1 to ${CONCURRENCY_MAX}, not ${concurrency}`);
@@ -50,7 +57,7 @@ export function readWorkOptions(options?: WorkOptions): WorkOptions & { concurre
   checkType("jobTimeoutMs", jobTimeoutMs, "number");
   checkType("stopTimeoutMs", stopTimeoutMs, "number");
   checkType("results", read.results, "string");
-  if (jobTimeoutMs !== undefined && !(jobTimeoutMs > 0)) {
+  if (!(jobTimeoutMs > 0)) {
     throw new RangeError(`jobTimeoutMs must be above 0, not ${jobTimeoutMs}`);
   }
   if (stopTimeoutMs !== undefined && !(stopTimeoutMs >= 0)) {

@@ -7,7 +7,7 @@ import type { Job } from "./events.js";
 import { compose } from "./handlers.js";
 import { interrupt } from "./interruptions.js";
 import type { ToJson } from "./json.js";
-import { workerLogs } from "./mistakes.js";
+import { runningWorkers } from "./mistakes.js";
 import type { Nodes } from "./nodes.js";
 import type { Publisher } from "./publisher.js";
 import { ResultWriter } from "./result-writer.js";
@@ -17,7 +17,7 @@ import { Source, type Task } from "./source.js";
 import { Suspects } from "./suspects.js";
 import { after, nextTurn, now } from "./timers.js";
 import { Steps } from "./transactions.js";
-import { readWorkOptions, type WorkOptions, type WorkSource } from "./work-options.js";
+import { readWorkOptions, type ReadWorkOptions, type WorkOptions, type WorkSource } from "./work-options.js";
 
 /** What the worker of a queue does besides. */
 export interface QueueHooks {
@@ -59,7 +59,7 @@ async function release(tasks: Task[]): Promise<void> {
 
 /** Gives each free slot to the first source that has an event. */
 export class Worker {
-  readonly #options: WorkOptions & { concurrency: number };
+  readonly #options: ReadWorkOptions;
   readonly #sources: Source[];
   readonly #shared: Shared;
   readonly #suspects: Suspects;
@@ -80,7 +80,7 @@ export class Worker {
 
   constructor(
     private readonly nodes: Nodes,
-    publisher: Publisher,
+    private readonly publisher: Publisher,
     sources: Iterable<WorkSource>,
     options?: WorkOptions,
     toJson?: ToJson,
@@ -110,11 +110,14 @@ export class Worker {
     }
     if (listed.some(([channel]) => channel === results))
       throw new TypeError("results need a channel of their own, or each would be taken for a job");
+    if (results !== undefined) {
+      const writer = new ResultWriter(nodes, publisher, results, toJson);
+      this.#sources.forEach((source) => (source.results = writer));
+    }
     this.#suspects = new Suspects(nodes.log);
     this.#shared = {
       log: nodes.log,
       steps: new Steps(nodes, this.#stop.signal),
-      results: results === undefined ? undefined : new ResultWriter(nodes, publisher, results, toJson),
       options: this.#options,
       stop: this.#stop.signal,
       toJson,
@@ -136,19 +139,19 @@ export class Worker {
     const endListening = signal ? onAbort(signal, stop) : onTermination(stop);
     let endStopTimer = () => {};
     onAbort(this.#stop.signal, () => (endStopTimer = this.#startStopTimer()));
-    workerLogs.set(this, this.nodes.log);
+    runningWorkers.add(this);
     try {
       await this.hooks?.prepare(this.#stop.signal);
       for (const source of this.#sources) await source.open();
-      await this.#shared.results?.check(this.#stop.signal);
+      await this.#sources[0].results?.check(this.#stop.signal);
       await this.#pullUntilStopped();
     } finally {
       this.#stop.abort();
       await this.#finishJobs();
       endStopTimer();
-      await this.#shared.results?.close();
+      await Promise.all([...new Set(this.#sources.map(({ results }) => results))].map((results) => results?.close()));
       await Promise.all(this.#sources.map((source) => source.close()));
-      workerLogs.delete(this);
+      runningWorkers.delete(this);
       endListening();
     }
     if (this.#fault) throw this.#fault.error;
@@ -200,6 +203,19 @@ export class Worker {
         if (this.nodes.skipDelay?.(this.#sources.map((source) => source.path))) waitMs = 0;
       }
     }
+  }
+
+  /** Begins to store results in the channel that a pull has found. If it cannot, the pull's jobs go back. */
+  async #keepResults(source: Source, tasks: Task[]): Promise<void> {
+    const channel = `${source.channel}.results`;
+    const results = new ResultWriter(this.nodes, this.publisher, channel, this.#shared.toJson);
+    try {
+      await results.check(this.#stop.signal);
+    } catch (error) {
+      this.#held.push(...tasks);
+      throw error;
+    }
+    source.results = results;
   }
 
   #freeSlots(): number {
@@ -275,6 +291,8 @@ export class Worker {
 
   /** Starts the handlers one by one, with room for renewals between those that block. */
   async #start(tasks: Task[]): Promise<void> {
+    const source = tasks.at(0)?.source;
+    if (source?.hasFoundResults && !source.results) await this.#keepResults(source, tasks);
     this.#running += tasks.length;
     // These resolve in one turn, each after the promises of the previous handler. So quick jobs share one ack request.
     const turns = tasks.map(nextTurn);

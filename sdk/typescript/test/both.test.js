@@ -279,9 +279,17 @@ testBoth(
     const channel = await queue();
     for (const data of [{ delayMs: 5 }, { type: "a", data: 1 }, { id: 7, type: "book" }, { delayMs: 5, to: "a" }])
       await client.publish(channel, data);
-    await drain(channel, ({ data }) => makeDelivery(data).publish("during", 1));
+    const errors = new Set();
+    await drain(channel, ({ data }) => {
+      try {
+        makeDelivery(data).publish("during", 1);
+      } catch (error) {
+        errors.add(error.message.split(",")[0]);
+      }
+    });
+    assert.deepEqual([...errors], ["no worker would send the event for 'during'"]);
     makeDelivery(1).publish("after", 1);
-    const warnings = logged.flatMap(({ message }) => /like options \(.*\)|'\w+' is not sent/.exec(message) ?? []);
-    assert.deepEqual(warnings, ["like options (delayMs)", "like options (type, data)", "'during' is not sent"]);
+    const warnings = logged.flatMap(({ message }) => /like options \(.*\)/.exec(message) ?? []);
+    assert.deepEqual(warnings, ["like options (delayMs)", "like options (type, data)"]);
   },
 );

@@ -57,19 +57,75 @@ testIn([MEMORY, CLUSTER], "a queue is made at its first use, and runs jobs", asy
 
 testIn(
   [MEMORY, CLUSTER],
-  "other settings are logged once, and changed only with update",
+  "a given property is set, and a chosen value changes only with update",
   async ({ client, name, logged }) => {
-    await client.queue(name, { qos: { max_deliveries: 3 } }).ensure();
     await client.queue(name).ensure();
+    await client.queue(name, { qos: { max_deliveries: 3, order_by_key: true } }).ensure();
+    await client.ensureProxy(name, "workers", { qos: { order_by_key: true } });
     assert.deepEqual(logged, []);
     const other = { qos: { max_deliveries: 4 } };
     for (let times = 0; times < 2; times++) await client.queue(name, other).enqueue(1);
     assert.equal(count(logged, /keeps its present settings.*update: true/), 1);
+    await assert.rejects(client.queue(name, other).work(never, drain), { code: "proxy_exists", hint: /update/ });
     await client.ensureProxy(name, "workers", { qos: { max_deliveries: 3 } });
     await client.queue(name, { ...other, update: true }).ensure();
     await client.ensureProxy(name, "workers", other);
   },
 );
+
+testIn([CLUSTER], "an update that loses jobs needs consent", async ({ client, name }) => {
+  await client.queue(name).enqueueBatch(events([1, 2, 3]));
+  const qos = { max_events_per_consumer: 1 };
+  for (const update of [true, false]) await assert.rejects(client.queue(name, { qos, update }).ensure(), /consent/);
+  assert.equal((await client.queue(name).backlog()).ready, 3);
+  await client.queue(name, { qos, update: true, acceptLosses: true }).ensure();
+  await client.ensureProxy(name, "workers", { qos });
+});
+
+testIn([MEMORY, CLUSTER], "the first proxy gets the events that have waited, by priority", async ({ client, name }) => {
+  await client.ensureChannel(name);
+  await client.publishBatch(name, [{ data: "low" }, { data: "high", priority: 1 }]);
+  for (const proxy of ["first", "second"]) await client.ensureProxy(name, proxy);
+  const ran = [];
+  await client.work(name, "first", ({ data }) => ran.push(data), drain);
+  assert.deepEqual([ran, (await client.backlog(name, "second")).ready], [["high", "low"], 0]);
+});
+
+testIn([MEMORY, CLUSTER], "an id names one job until that is cancelled", async ({ client, name }) => {
+  const queue = client.queue(name);
+  const first = await queue.enqueue("placed", { id: "17" });
+  assert.ok((await queue.enqueue("placed", { id: "17", priority: 1 })).duplicate);
+  const paid = { data: "paid", id: "17" };
+  await assert.rejects(queue.enqueue("paid", { id: "17" }), { code: "id_conflict" });
+  await assert.rejects(
+    client.transact([
+      { channel: name, data: 0 },
+      { channel: name, ...paid },
+    ]),
+    { code: "id_conflict" },
+  );
+  await assert.rejects(queue.enqueueBatch([paid, { data: "other" }]), { code: "partly_accepted" });
+  await queue.cancel(first);
+  assert.ok(!(await queue.enqueue("placed", { id: "17" })).duplicate);
+  assert.equal((await queue.backlog()).ready, 2);
+});
+
+testIn([MEMORY, CLUSTER], "a worker stores results as soon as its queue keeps them", async ({ client, name }) => {
+  const keeping = client.queue(name, KEEP);
+  await client.queue(name).enqueue(1);
+  await client.queue(name).work(async ({ data }) => {
+    if (data === 1) await keeping.enqueue(2, { id: "later" });
+    return data;
+  }, drain);
+  assert.equal(await keeping.result("later"), 2);
+});
+
+testIn([MEMORY], "a job that leaves no place for its result fails", async ({ client, name }) => {
+  const queue = client.queue(name, { ...KEEP, qos: { max_deliveries: 1 } });
+  const job = await queue.enqueue(1_000);
+  await queue.work((job) => Array.from({ length: job.data }, () => job.publish("default", 1)), drain);
+  await assert.rejects(queue.result(job), { reason: /at most 999 events/ });
+});
 
 testIn([MEMORY], "wrong calls of a queue say what to do", async ({ client, name }) => {
   const queue = client.queue(name);
@@ -414,16 +470,26 @@ testIn(
 
 testIn(
   [CLUSTER],
-  "jobs end with their follow-ups when the channel of results is full or gone",
+  "a job waits while the channel of results is full, and ends if that is gone",
   async ({ client, name, logged }) => {
     const [queue, next] = [client.queue(name, KEEP), client.queue(`${name}.next`)];
     await next.ensure();
     const jobs = await queue.enqueueBatch(events([1, 2, 3, 4]));
-    await client.ensureChannel(`${name}.results`, { qos: { max_queue_length: 1 }, update: true });
-    await client.ensureProxy(`${name}.results`, "idle");
-    await client.publish(`${name}.results`, 0);
-    await queue.work((job) => (job.progress(1), job.publish(next.name, 1)), { ...drain, concurrency: 4 });
-    await assert.rejects(queue.result(jobs[0], soon), { code: "not_found", hint: /was full/ });
+    const limit = (max_subjects) => client.ensureChannel(`${name}.results`, { qos: { max_subjects }, update: true });
+    await limit(1);
+    await client.publish(`${name}.results`, 0, { subject: "other" });
+    const working = queue.work((job) => (job.publish(next.name, 1), job.delivery), { ...drain, concurrency: 4 });
+    await until(() => count(logged, /trying again/));
+    const waiting = [(await queue.backlog()).leased, (await next.backlog()).ready];
+    await limit(9);
+    await working;
+    assert.deepEqual(
+      [waiting, await Promise.all(jobs.map((job) => queue.result(job)))],
+      [
+        [4, 0],
+        [1, 1, 1, 1],
+      ],
+    );
     await queue.enqueue(5);
     await queue.work((job) => (job.publish(next.name, 1), api("DELETE", `${name}.results`)), drain);
     assert.deepEqual([(await next.backlog()).ready, count(logged, /end without a result/)], [5, 1]);

@@ -40,7 +40,8 @@ for (const [list, each] of Object.entries(cases).filter(([, value]) => Array.isA
 
 test("a queue has the shared defaults", () => {
   const { proxy, qos, job_timeout, stop_timeout, interruption_grace, last_pull_timeout } = cases.queue;
-  assert.deepEqual(rules.QUEUE, { proxy, qos, jobTimeoutMs: ms(job_timeout), stopTimeoutMs: ms(stop_timeout) });
+  assert.deepEqual(rules.QUEUE, { proxy, qos, stopTimeoutMs: ms(stop_timeout) });
+  assert.equal(rules.JOB_TIMEOUT_MS, ms(job_timeout));
   assert.equal(rules.INTERRUPTION_GRACE_MS, ms(interruption_grace));
   assert.equal(rules.LAST_PULL_MS, ms(last_pull_timeout));
 });

@@ -28,3 +28,18 @@ test("the backlog counts ready, leased and delayed events", async () => {
   await api("POST", `${channel}/proxies/p/pull`, '{"max": 2, "wait_ms": 20000, "lease_ms": 60000}');
   assert.deepEqual(await client.backlog(channel, "p"), { ready: 3, leased: 2, delayed: 1 });
 });
+
+test("credentials cross a network in clear only after http://", async () => {
+  const { addresses } = await import(new URL("addresses.js", import.meta.resolve("aqueduct-client")));
+  for (const [url, token, protocol] of [
+    ["node1:7403", "secret", "https:"],
+    ["ada:secret@192.0.2.1:7403", "", "https:"],
+    ["127.0.0.1.example:7403", "secret", "https:"],
+    ["node1:7403", "", "http:"],
+    ["http://node1:7403", "secret", "http:"],
+    ["127.0.0.1:7403", "secret", "http:"],
+    ["[::1]:7403", "secret", "http:"],
+    ["localhost:7403", "secret", "http:"],
+  ])
+    assert.equal(addresses(url, token)[0].target.protocol, protocol, url);
+});

@@ -125,16 +125,12 @@ test("a start by time before the history gives a gap", async () => {
   );
 });
 
-test("a start with the prefix time gets a gap without sequences only with until", async (context) => {
+test("each start at a time gets a gap without sequences", async (context) => {
   const body = 'event: start_gap\ndata: {}\n\nevent: gap\ndata: {"first":8,"last":9}\n\n';
-  for (const [options, range] of [
-    [{ start: "-2h" }],
-    [{ start: "time:-2h", until: "now" }],
-    [{ start: "time:-2h" }, { first: 8, last: 9 }],
-  ]) {
+  for (const options of [{ start: "-2h" }, { start: "time:-2h", until: "now" }, { start: "time:-2h" }]) {
     const { client } = await nodeWith(context, [["seq:9", body]]);
     const stream = client.stream("c", options);
-    assert.deepEqual((await stream.next()).value, { kind: "gap", ...range, channelRemade: false });
+    assert.deepEqual((await stream.next()).value, { kind: "gap", channelRemade: false });
     await stream.return();
   }
 });

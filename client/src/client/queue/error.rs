@@ -24,7 +24,7 @@ pub enum QueueError {
     UnknownJob { id: String },
     /// The job has succeeded, but there is no result.
     #[error(
-        "job {id:?} is done, but has no result: it has expired, the channel of results was full, or the worker keeps no results"
+        "job {id:?} is done, but has no result: it has expired, or the job ran before the queue kept results"
     )]
     #[non_exhaustive]
     NoResult { id: String },

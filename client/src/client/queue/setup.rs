@@ -10,13 +10,24 @@ use super::Admin;
 use crate::client::AdminError;
 use crate::client::trace::Propagation;
 use crate::types::unstable::QosEntry;
-use crate::types::{Code, Name, PropertyValue, QosKey, QosValues, Rejection, Start, Subscription};
+use crate::types::{
+    Cause, Code, Name, PropertyValue, QosKey, QosValues, Rejection, Start, Subscription,
+};
 use crate::wire::admin::{AdminServiceRequest, ProxySpec, QosSpec, Target};
 
 pub(super) const PROXY: &str = "workers";
 /// The settings of a new proxy.
 pub(super) const PROXY_QOS: [(&str, &str); 2] =
     [("max_deliveries", "25"), ("redelivery_delay_max", "1h")];
+
+/// Who needs a queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// It goes on if the queue has other values than its options, because a refused job may be lost.
+    Caller,
+    /// It refuses to run jobs under other values than its options.
+    Worker,
+}
 
 /// The settings of a [`Queue`](super::Queue). Names and values of properties are written as on the command line.
 #[derive(Debug, Clone, Default)]
@@ -30,8 +41,11 @@ pub struct QueueOptions {
     pub qos: QosSpec,
     /// The properties of the channel.
     pub channel_qos: QosSpec,
-    /// Whether to change the settings of a queue that exists. Otherwise a difference is logged.
+    /// Whether to change a property for which somebody has chosen another value. Otherwise a worker then ends
+    /// with an error, and other calls log the difference. A property without a chosen value is always set.
     pub update: bool,
+    /// Whether a change may lose events. Otherwise such a change is refused.
+    pub accept_losses: bool,
     pub(super) trace: Option<Propagation>,
 }
 
@@ -58,6 +72,11 @@ impl QueueOptions {
         QueueOptions { update, ..self }
     }
 
+    /// Sets [`accept_losses`](#structfield.accept_losses).
+    pub fn accept_losses(self, accept_losses: bool) -> QueueOptions {
+        QueueOptions { accept_losses, ..self }
+    }
+
     /// Carries the caller's trace to the job's span, and on to the events that the job publishes. `inject` writes
     /// the current `traceparent` and `tracestate`, and `extract` makes them the parent of a span.
     pub fn trace(
@@ -75,22 +94,31 @@ impl QueueOptions {
         admin: &Admin,
         (channel, proxy): (&Name, &Name),
         results: Option<&Name>,
+        role: Role,
     ) -> Result<(), AdminError> {
+        self.qos.iter().chain(&self.channel_qos).try_for_each(check_unit)?;
         let of_channel = |channel: &Name| Target::Channel { channel: channel.clone() };
-        self.ensure_part(admin, of_channel(channel), &[], &self.channel_qos).await?;
+        self.ensure_part(admin, of_channel(channel), &[], &self.channel_qos, role).await?;
         // A proxy's own default would hide what the caller has given for the channel.
         let defaults =
             PROXY_QOS.into_iter().filter(|(name, _)| !self.channel_qos.contains_key(*name));
         let target = Target::Proxy { channel: channel.clone(), proxy: proxy.clone() };
-        self.ensure_part(admin, target, &Vec::from_iter(defaults), &self.qos).await?;
+        self.ensure_part(admin, target, &Vec::from_iter(defaults), &self.qos, role).await?;
         let Some((results, age)) = results.zip(self.keep_results) else { return Ok(()) };
         let age = format!("{}ms", age.as_micros().div_ceil(1000));
         let given =
             QosSpec::from([("keep_last".into(), "true".into()), ("keep_last_age".into(), age)]);
-        match self.ensure_part(admin, of_channel(results), &[("history_events", "0")], &given).await
+        let target = of_channel(results);
+        match self
+            .ensure_part(admin, target.clone(), &[("history_events", "0")], &given, role)
+            .await
         {
-            // A user who only enqueues does not need it. Calls that do are refused themselves.
-            Err(AdminError::Refused(why)) if lacks_right(&why) => Ok(()),
+            Err(AdminError::Refused(why)) if lacks_right(&why) => match admin.qos(&target).await {
+                Ok(_) => Err(AdminError::Refused(why)),
+                // A user who only enqueues does not need it. Calls that do are refused themselves.
+                Err(AdminError::Refused(_)) => Ok(()),
+                Err(error) => Err(error),
+            },
             ensured => ensured,
         }
     }
@@ -102,6 +130,7 @@ impl QueueOptions {
         target: Target,
         defaults: &[(&str, &str)],
         given: &QosSpec,
+        role: Role,
     ) -> Result<(), AdminError> {
         let values = match admin.qos_values(&target).await {
             Ok(answer) => answer.value,
@@ -112,27 +141,60 @@ impl QueueOptions {
                     defaults.iter().map(|&(name, value)| (name.into(), value.into())),
                 );
                 qos.extend(given.clone());
-                return create(admin, &target, qos).await;
+                create(admin, &target, qos).await?;
+                // Another process may have been quicker, with other values.
+                admin.qos_values(&target).await?.value
             }
             Err(error) => return Err(error),
         };
-        if given.iter().all(|(name, text)| is_in_effect(&values, name, text)) {
+        let mut differing = given.clone();
+        differing.retain(|name, text| !is_in_effect(&values, name, text));
+        if differing.is_empty() {
             return Ok(());
         }
-        let mut advice = "set QueueOptions::update";
         if self.update {
-            match admin.change_qos_as_text(&target, given).await {
-                Err(AdminError::Refused(why)) if lacks_right(&why) => {
-                    advice = "use a user with the right manage"
-                }
-                changed => return changed.map(drop),
+            match self.change(admin, &target, given).await {
+                Err(AdminError::Refused(why)) if role == Role::Caller && lacks_right(&why) => {}
+                changed => return changed,
             }
         }
-        tracing::warn!(
-            "{target} keeps its settings, which differ from {given:?}; to change them, {advice}"
-        );
+        let (chosen, unchosen): (QosSpec, QosSpec) =
+            differing.into_iter().partition(|(name, _)| is_chosen(&values, name, defaults));
+        if !unchosen.is_empty() {
+            self.change(admin, &target, &unchosen).await?;
+        }
+        if chosen.is_empty() {
+            return Ok(());
+        }
+        let message = format!("{target} has other values than {chosen:?}");
+        let hint = "give the present values or none, or set QueueOptions::update as a user with the right manage";
+        if role == Role::Worker {
+            let is_proxy = matches!(target, Target::Proxy { .. });
+            let code = if is_proxy { Code::ProxyExists } else { Code::ChannelExists };
+            return Err(AdminError::Refused(Rejection::new(code, message).hint(hint)));
+        }
+        tracing::warn!("{message}, and keeps them; {hint}");
         Ok(())
     }
+
+    async fn change(
+        &self,
+        admin: &Admin,
+        target: &Target,
+        qos: &QosSpec,
+    ) -> Result<(), AdminError> {
+        let admin = if self.accept_losses { admin.accepting_losses() } else { admin.clone() };
+        admin.change_qos_as_text(target, qos).await.map(drop)
+    }
+}
+
+/// Refuses a bare number that loses something if it was not meant as milliseconds.
+fn check_unit((name, text): (&String, &String)) -> Result<(), AdminError> {
+    let key = name.parse::<QosKey>().ok();
+    let Some(loss) = key.and_then(|key| key.loss_without_unit(text)) else { return Ok(()) };
+    let message = format!("{name}={text} has no unit, and after that time {loss}");
+    let hint = format!("write {text}s or {text}ms");
+    Err(AdminError::Refused(Rejection::new(Code::BadRequest, message).hint(hint)))
 }
 
 async fn create(admin: &Admin, target: &Target, qos: QosSpec) -> Result<(), AdminError> {
@@ -156,9 +218,21 @@ async fn create(admin: &Admin, target: &Target, qos: QosSpec) -> Result<(), Admi
     }
 }
 
-/// A quota refuses with the same code, and then something is certainly missing.
+/// A quota and a change that needs consent are refused with the same code.
 fn lacks_right(rejection: &Rejection) -> bool {
-    rejection.code == Code::NotAllowed && rejection.quota().is_none()
+    rejection.code == Code::NotAllowed
+        && rejection.quota().is_none()
+        && !matches!(rejection.cause(), Some(Cause::NeedsConsent))
+}
+
+/// Whether a property has a stored value, other than the default that a new queue gets.
+fn is_chosen(values: &QosValues, name: &str, defaults: &[(&str, &str)]) -> bool {
+    let Ok(key) = name.parse::<QosKey>() else { return false };
+    let is_default = |(name, text): &(&str, &str)| {
+        name.parse::<QosKey>().is_ok_and(|of| of == key) && is_in_effect(values, name, text)
+    };
+    values.properties.iter().any(|found| found.property == key && found.own.is_some())
+        && !defaults.iter().any(is_default)
 }
 
 fn is_in_effect(values: &QosValues, name: &str, text: &str) -> bool {

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use futures::FutureExt;
 
+use super::setup::Role;
 use super::{Queue, QueueError};
-use crate::client::worker::Results;
+use crate::client::worker::{Found, QueueHooks, Results};
 use crate::client::{AdminError, Client, SubscribeOptions, Worker};
 use crate::types::{Code, Name, PropertyValue, QosKey, QosValues, Rejection, Right, Seq, Start};
 use crate::wire::admin::{JobPhase, JobRef, ProxyBacklog, Target};
 
-pub(super) const JOB_TIMEOUT: Duration = Duration::from_secs(1800);
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 /// The pause between two attempts to prepare a worker while the cluster is away.
 const PREPARE_PAUSE: Duration = Duration::from_secs(1);
@@ -19,22 +19,27 @@ const FAILURE_CHECKS: u32 = 100;
 const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 
 impl Queue {
-    /// Prepares a worker for the queue. It has [`interrupt`](Worker::interrupt), a
-    /// [`job_timeout`](Worker::job_timeout) of 30 minutes and a [`stop_timeout`](Worker::stop_timeout) of 25 seconds.
+    /// Prepares a worker for the queue. It has [`interrupt`](Worker::interrupt) and a
+    /// [`stop_timeout`](Worker::stop_timeout) of 25 seconds. It stores results whenever the channel `NAME.results`
+    /// exists, and ends with an error if the queue has other values than its options give.
     pub fn worker(&self) -> Worker {
         let options = SubscribeOptions::durable(self.0.proxy.clone()).from(Start::All);
         let worker = self.0.client.worker(self.0.name.clone(), options);
-        let mut worker = worker.interrupt(true).job_timeout(JOB_TIMEOUT).stop_timeout(STOP_TIMEOUT);
+        let mut worker = worker.interrupt(true).stop_timeout(STOP_TIMEOUT);
         worker.trace = self.0.options.trace.clone();
-        worker.queue = Some(self.clone().prepare().boxed());
+        let queue = self.clone();
+        worker.queue = Some(QueueHooks {
+            prepare: self.clone().prepare(true).boxed(),
+            find: Box::new(move || queue.clone().prepare(false).boxed()),
+        });
         worker
     }
 
     /// Like the worker's other requests, it outlasts an outage.
-    async fn prepare(self) -> Result<Option<Results>, Rejection> {
+    async fn prepare(self, is_start: bool) -> Result<Found, Rejection> {
         loop {
-            match self.try_to_prepare().await {
-                Ok(results) => return Ok(results),
+            match self.try_to_prepare(is_start).await {
+                Ok(found) => return Ok(found),
                 Err(QueueError::Admin(AdminError::Refused(why))) if !why.code.retryable() => {
                     return Err(why);
                 }
@@ -50,13 +55,18 @@ impl Queue {
         }
     }
 
-    async fn try_to_prepare(&self) -> Result<Option<Results>, QueueError> {
-        self.ensure().await?;
-        if self.0.options.keep_results.is_none() {
-            return Ok(None);
+    async fn try_to_prepare(&self, is_start: bool) -> Result<Found, QueueError> {
+        if is_start {
+            self.ensure_as(Role::Worker).await?;
         }
-        let channel = self.results()?;
         let admin = self.0.client.admin();
+        if self.0.options.keep_results.is_none() {
+            let queue = admin.backlogs(&self.0.name, Some(self.0.proxy.clone())).await?.value.queue;
+            if !queue.is_some_and(|queue| queue.keeps_results) {
+                return Ok(Found::NoneThrough(queue.map_or(Seq::MAX, |queue| queue.last_seq)));
+            }
+        }
+        let channel = self.name_of_results()?;
         let caller = admin.whoami().await?;
         if !caller.rights.allow(Right::Publish, &channel) {
             let message = format!(
@@ -89,7 +99,7 @@ impl Queue {
             _ => 0,
         };
         let queue = self.clone();
-        Ok(Some(Results {
+        Ok(Found::Results(Results {
             client: self.0.client.clone(),
             queue: self.0.name.clone(),
             channel,

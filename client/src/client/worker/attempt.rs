@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tracing::Span;
 
 use super::Handlers;
-use super::commit::Finished;
+use super::commit::{Finished, Uncommitted};
 use super::ended::{Ended, Ending};
 use super::handlers::Returned;
 use super::interrupts::Interrupts;
@@ -25,7 +25,8 @@ pub struct Attempts {
     pub handlers: Handlers,
     pub interrupts: Arc<Interrupts>,
     pub is_queue: bool,
-    pub results: Option<Arc<Results>>,
+    /// Is set once the queue is known to keep results.
+    pub results: OnceLock<Arc<Results>>,
     pub trace: Option<Propagation>,
     /// How long a stop waits for the answer to a settlement.
     pub patience: Duration,
@@ -45,7 +46,7 @@ impl Attempts {
         let transaction = Arc::new(Mutex::new(Some(Transaction::new())));
         let signal = Signal::new();
         let event = delivery.event.decode();
-        let results = self.results.clone().map(|results| {
+        let results = self.results.get().cloned().map(|results| {
             let own = event.as_ref().ok().and_then(|event| event.id()).filter(|id| !id.is_empty());
             JobResults { results, id: own.map_or_else(|| seq.to_string(), String::from), seq }
         });
@@ -78,7 +79,13 @@ impl Attempts {
             (Ok(value), Some(token)) => {
                 let (client, patience) = (&self.client, self.patience);
                 let finished = Finished { client, interrupts, patience, token, published };
-                Err(finished.commit(results.as_ref().zip(value)).await.err()?)
+                match finished.commit(results.as_ref().zip(value)).await.err()? {
+                    Uncommitted::Refused(error) => Err(error),
+                    Uncommitted::Stopped => {
+                        let ending = Ending::Release;
+                        return Some(Ended { settler, seq, ending, _lease: lease });
+                    }
+                }
             }
             (Ok(_), None) => Err("the consumer has ended".into()),
             (Err(error), _) => Err(error),

@@ -2,11 +2,25 @@
 
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
+
 use super::interrupts::Interrupts;
 use super::results::JobResults;
+use super::rules;
 use crate::client::transaction::commit;
 use crate::client::{Client, Committed, DeliveryToken, JobError, Transaction, TransactionError};
 use crate::types::{Code, Event, EventBytes, TransactionItem, limits};
+
+/// The first and the longest pause of a job that waits for room.
+const FULL_PAUSE: Duration = Duration::from_millis(100);
+const FULL_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Why a finished job still needs a verdict.
+pub enum Uncommitted {
+    Refused(JobError),
+    /// The worker stops while the job waits for room, which is no fault of the job.
+    Stopped,
+}
 
 /// A job whose handler has succeeded.
 pub struct Finished<'a> {
@@ -26,12 +40,11 @@ struct Stored<'a> {
 }
 
 impl Finished<'_> {
-    /// `Ok` means that the job needs no further verdict. It has done its work, so no fault of its result makes
-    /// it run again.
+    /// `Ok` means that the job needs no further verdict. While a channel is full, the job waits with its lease.
     pub async fn commit(
         self,
         result: Option<(&JobResults, Result<Event, serde_json::Error>)>,
-    ) -> Result<(), JobError> {
+    ) -> Result<(), Uncommitted> {
         let seq = self.token.seq;
         let mut stored = result.and_then(|(job, value)| {
             let value = value.map_err(|error| error.to_string());
@@ -43,18 +56,14 @@ impl Finished<'_> {
             }
         });
         let count = self.published.events.len();
-        if stored.take_if(|_| count >= limits::TRANSACTION_ITEMS_MAX).is_some() {
-            tracing::warn!(
-                seq,
-                "a job is acknowledged without its result, because it has published {count} events"
-            );
+        if stored.is_some() && count >= limits::TRANSACTION_ITEMS_MAX {
+            let message = format!("a job with a result can publish at most {} events", count - 1);
+            return Err(Uncommitted::Refused(format!("{message}: split it").into()));
         }
-        // A full channel of results holds up no job.
-        let mut waits_for_room = stored.is_none();
+        let (began, mut pause) = (Instant::now(), FULL_PAUSE);
         loop {
             let mut transaction = self.published.clone();
             transaction.ack(self.token);
-            transaction.waits_for_room = waits_for_room;
             if let Some(Stored { job, event, .. }) = &stored {
                 transaction.publish(job.results.channel.clone(), event.clone());
             }
@@ -69,7 +78,7 @@ impl Finished<'_> {
             let code = error.rejection.code;
             let is_for_result = match error.at {
                 Some(item) => item == TransactionItem::Publish(count as u32),
-                None => code == Code::EventTooLarge || (code == Code::ChannelFull && count == 0),
+                None => code == Code::EventTooLarge,
             };
             if matches!(
                 code,
@@ -77,18 +86,29 @@ impl Finished<'_> {
             ) {
                 tracing::warn!(seq, %error, "a job is no longer this worker's, so it publishes nothing");
                 return Ok(());
-            } else if let Some(refused) =
-                stored.take_if(|_| is_for_result && code != Code::Overloaded)
-            {
-                if refused.is_replaced || code.retryable() || code == Code::UnknownChannel {
+            } else if code.retryable() && !self.client.is_closed() {
+                if !rules::repeats_settlement(self.interrupts.stopping_since(began), self.patience)
+                {
+                    tracing::warn!(seq, %error, "a job is given back, because the worker stops");
+                    return Err(Uncommitted::Stopped);
+                }
+                if pause == FULL_PAUSE {
+                    tracing::warn!(seq, %error, "a finished job waits for room");
+                }
+                sleep(pause).await;
+                pause = FULL_PAUSE_MAX.min(2 * pause);
+            } else if let Some(refused) = stored.take_if(|_| {
+                is_for_result
+                    && matches!(code, Code::UnknownChannel | Code::BadRequest | Code::EventTooLarge)
+            }) {
+                // No further run could store it.
+                if refused.is_replaced || code == Code::UnknownChannel {
                     tracing::warn!(seq, %error, "a job is acknowledged without its result");
                 } else {
                     stored = in_place_of_result(refused.job, &error.rejection.message);
                 }
-            } else if code.retryable() && !waits_for_room {
-                waits_for_room = true;
             } else {
-                return Err(error.into());
+                return Err(Uncommitted::Refused(error.into()));
             }
         }
     }
@@ -104,11 +124,11 @@ impl Finished<'_> {
                 answer = commit(&self.client.client_guard.shared, &transaction) => answer,
                 () = self.interrupts.stop_timed_out(self.patience) => return None,
             };
-            let is_unanswered = |error: &TransactionError| match error.rejection.code {
-                Code::NoLeader | Code::TenureLost | Code::ShuttingDown | Code::Quarantined => true,
-                // The cluster is short of memory or disk space, which is no fault of the job.
-                Code::Overloaded | Code::StorageFailed => transaction.waits_for_room,
-                _ => false,
+            let is_unanswered = |error: &TransactionError| {
+                matches!(
+                    error.rejection.code,
+                    Code::NoLeader | Code::TenureLost | Code::ShuttingDown | Code::Quarantined
+                )
             };
             if !answer.as_ref().is_err_and(is_unanswered) || self.client.is_closed() {
                 return Some(answer);

@@ -38,6 +38,11 @@ impl Interrupts {
         self.stopping.send_replace(Some(Instant::now()));
     }
 
+    /// How long the worker has been stopping, counted from `began` at the earliest.
+    pub fn stopping_since(&self, began: Instant) -> Option<Duration> {
+        self.stopping.borrow().map(|since| since.max(began).elapsed())
+    }
+
     /// Completes when a settlement that begins now is no longer repeated.
     pub async fn stop_timed_out(&self, patience: Duration) {
         let began = Instant::now();

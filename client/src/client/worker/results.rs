@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::client::{Client, Transaction, job_data};
-use crate::types::{Event, Name, Seq, Value};
+use crate::types::{Event, Name, Rejection, Seq, Value};
 use crate::wire::results::{FAILURE, JOB, PROGRESS, RESULT, progress_subject};
 
 /// The time between two values of one job's progress.
@@ -25,6 +25,52 @@ const CLOSE_WAIT: Duration = Duration::from_secs(3);
 /// Why the job with this id and sequence has failed, once that is final. It gets the worker's own reason too.
 pub(in crate::client) type FinalFailure =
     Box<dyn Fn(String, Seq, String) -> BoxFuture<'static, Option<String>> + Send + Sync>;
+
+/// How long a worker relies on the answer that its queue keeps no results.
+const ABSENCE_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// Whether a queue keeps results.
+pub(in crate::client) enum Found {
+    Results(Results),
+    /// It kept none when this was its newest job.
+    NoneThrough(Seq),
+}
+
+/// Asks the cluster until it answers.
+pub(in crate::client) type Finding = BoxFuture<'static, Result<Found, Rejection>>;
+
+/// How a worker learns of its queue.
+pub(in crate::client) struct QueueHooks {
+    /// Creates the queue, and then does what `find` does.
+    pub prepare: Finding,
+    pub find: Box<dyn Fn() -> Finding + Send + Sync>,
+}
+
+/// Looks for a channel of results that a publisher may create at any time.
+pub(super) struct Lookout {
+    find: Box<dyn Fn() -> Finding + Send + Sync>,
+    through: Seq,
+    asked: Instant,
+}
+
+impl Lookout {
+    pub fn new(find: Box<dyn Fn() -> Finding + Send + Sync>, through: Seq) -> Lookout {
+        Lookout { find, through, asked: Instant::now() }
+    }
+
+    /// The channel of results, if there is one before the job `seq` starts.
+    pub async fn before(&mut self, seq: Seq) -> Result<Option<Results>, Rejection> {
+        if seq <= self.through && self.asked.elapsed() < ABSENCE_AGE_MAX {
+            return Ok(None);
+        }
+        let finding = (self.find)();
+        match finding.await? {
+            Found::Results(results) => return Ok(Some(results)),
+            Found::NoneThrough(through) => (self.through, self.asked) = (through, Instant::now()),
+        }
+        Ok(None)
+    }
+}
 
 /// The channel of results of a queue's worker.
 pub(in crate::client) struct Results {

@@ -15,6 +15,8 @@ use super::ended::Ending;
 use crate::client::job::{Interruption, JobError, Reaction};
 use crate::types::Code;
 
+/// The default of a worker's `job_timeout`.
+pub const JOB_TIMEOUT: Duration = Duration::from_secs(1800);
 /// A suspect is given back once a running job is this old, and comes again after the same time.
 pub const WAIT: Duration = Duration::from_secs(5);
 /// No job starts while a running suspect is younger than this.

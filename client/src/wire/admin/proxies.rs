@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Name, ProxyActivity};
+use crate::types::{Name, ProxyActivity, Seq};
 
 /// A proxy's pending events by state. The three numbers add up to `pending`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +28,22 @@ pub struct BacklogList {
     /// Their conditions and jobs.
     #[serde(default)]
     pub activities: BTreeMap<Name, ProxyActivity>,
+    /// Absent in the answer of release 0.6.0.
+    #[serde(default)]
+    pub queue: Option<QueueResults>,
+}
+
+/// Whether the workers of a channel have results to store.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct QueueResults {
+    /// Whether the channel `CHANNEL.results` exists and has `keep_last`.
+    pub keeps_results: bool,
+    /// The channel's newest event at that moment. The publisher of a later one may have created the channel of
+    /// results.
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
+    pub last_seq: Seq,
 }
 
 /// Which proxies `find_proxies` lists. The default finds the first page of all.

@@ -14,6 +14,8 @@ class Address:
 
     def __init__(self, url: str, token: str | None, has_ca: bool, http_proxy: str | None) -> None:
         parts = _split(url, "https" if has_ca else "http")
+        if parts and (_basic(parts) or _bearer(token)) and not _is_local(parts.hostname or ""):
+            parts = _split(url, "https")  # credentials travel in clear only after `http://`
         if parts is None:
             # The text is not shown, because any part of it may be a password.
             raise ValueError("a URL is not that of a node's http port, as http://node1:7403 is")
@@ -90,12 +92,15 @@ def _bearer(token: str | None) -> str | None:
     return f"Bearer {token}" if token else None
 
 
-def _proxy_of_environment(scheme: str, host: str, authority: str) -> str | None:
+def _is_local(host: str) -> bool:
     try:
-        is_local = ipaddress.ip_address(host).is_loopback or host in ("0.0.0.0", "::")
+        return ipaddress.ip_address(host).is_loopback or host in ("0.0.0.0", "::")
     except ValueError:
-        is_local = f".{host.rstrip('.')}".endswith(".localhost")
-    if is_local:
+        return f".{host.rstrip('.')}".endswith(".localhost")
+
+
+def _proxy_of_environment(scheme: str, host: str, authority: str) -> str | None:
+    if _is_local(host):
         return None
     proxies = urllib.request.getproxies()
     proxy = proxies.get(scheme) or proxies.get("all")

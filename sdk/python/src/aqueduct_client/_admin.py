@@ -1,5 +1,7 @@
 """Defines channels and proxies, and reads a proxy's backlog."""
 
+import math
+import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from enum import Enum
@@ -13,6 +15,23 @@ Qos = Mapping[str, str | int | bool | timedelta | None]
 Position = str | int | datetime | timedelta
 
 MILLISECOND = timedelta(milliseconds=1)
+# A node reads a bare number as milliseconds, where this package has seconds. Below these numbers,
+# that loses events, ids or attempts.
+BARE_TIME_MIN = {"ackwait": 1000.0} | dict.fromkeys(
+    ("timeout", "historyage", "retention", "keeplastage", "inactivityexpiry", "dedupwindow"),
+    math.inf,
+)
+
+
+class Changes(NamedTuple):
+    """What a call may do to a channel or a proxy that exists with other settings."""
+
+    update: bool | None = False
+    accept_losses: bool | None = False
+
+    def path(self, path: str) -> str:
+        """The path of a change. A node of release 0.6.0 would refuse the parameter."""
+        return f"{path}?accept_losses=true" if self.accept_losses else path
 
 
 class Backlog(NamedTuple):
@@ -26,25 +45,26 @@ class Backlog(NamedTuple):
     """They wait for their start time, or for their next attempt."""
 
 
-async def ensure_channel(session: Session, channel: str, qos: Qos | None, update: bool) -> None:
+async def ensure_channel(session: Session, channel: str, qos: Qos | None, changes: Changes) -> None:
     """Creates a channel unless it exists."""
     given = present(qos)
     try:
         await _call(session, "PUT", route(channel), "id", {"qos": given})
     except AqueductError as error:
-        if not (update and error.code == "channel_exists"):
+        if not (changes.update and error.code == "channel_exists"):
             raise
-        await _call(session, "PATCH", f"{route(channel)}/qos", "cut", given)
+        await _call(session, "PATCH", changes.path(f"{route(channel)}/qos"), "cut", given)
 
 
 async def ensure_proxy(
-    session: Session, path: str, settings: Mapping[str, Any], update: bool
+    session: Session, path: str, settings: Mapping[str, Any], changes: Changes
 ) -> None:
     """Creates a proxy unless it exists. `settings` has `qos`, `from`, `types` and `filter`."""
     qos = present(settings["qos"])
     types = type_list(settings["types"])
     filter = settings["filter"]
     start = position("start", settings["from"])
+    update = bool(changes.update)
     differs = False
     try:
         wanted = {"qos": qos, "types": types, "filter": (filter or None) if update else filter}
@@ -54,14 +74,15 @@ async def ensure_proxy(
         if not differs:
             raise
     if differs and qos:
-        await _call(session, "PATCH", f"{path}/qos", "cut", qos)
+        await _call(session, "PATCH", changes.path(f"{path}/qos"), "cut", qos)
     # For a node, no types and no filter match any proxy.
     if update and settings["types"] is not None and (differs or not types):
         former = (await session.call(describe(path)))["types"]
         if set(former) != set(types):
-            await _call(session, "PATCH", f"{path}/types", "cut", {"remove": former, "add": types})
+            change = {"remove": former, "add": types}
+            await _call(session, "PATCH", changes.path(f"{path}/types"), "cut", change)
     if differs and filter:
-        await _call(session, "PUT", f"{path}/filter", "cut", {"filter": filter})
+        await _call(session, "PUT", changes.path(f"{path}/filter"), "cut", {"filter": filter})
     elif update and filter == "" and (await session.call(describe(path)))["filter"]:
         await _call(session, "DELETE", f"{path}/filter", "cut", {})
 
@@ -105,13 +126,25 @@ def _duration(value: timedelta) -> str:
     return f"{-(-value // MILLISECOND)}ms"
 
 
+def plain_name(name: str) -> str:
+    """A property's name in a form that is the same for `order_policy` and `OrderPolicy`."""
+    return name.replace("_", "").replace("-", "").lower()
+
+
 def present(qos: Qos | None) -> dict[str, str | int | bool]:
     """The given properties as a node takes them."""
-    return {
+    given = {
         name: _duration(value) if isinstance(value, timedelta) else value
         for name, value in dict(qos or {}).items()
         if value is not None
     }
+    for name, value in given.items():
+        text = str(value).strip()
+        is_bare = re.fullmatch(r"\d+(\.\d+)?", text)
+        if is_bare and 0 < float(text) < BARE_TIME_MIN.get(plain_name(name), 0):
+            advice = f'write "{text}s" or "{text}ms", or give a timedelta'
+            raise ValueError(f"{name}={text} has no unit: {advice}")
+    return given
 
 
 async def _call(session: Session, method: str, path: str, expect: str, body: Any) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 from typing_extensions import Self, Unpack
 
 from . import _admin, _keys, _schedules, _subjects
-from ._admin import Backlog, Position, Qos
+from ._admin import Backlog, Changes, Position, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
 from ._handlers import Handlers
 from ._json import Default
@@ -20,6 +20,7 @@ from ._publisher import Publisher
 from ._queue import AsyncQueue
 from ._queue_setup import QueueSetup
 from ._results import Awaited
+from ._rules import JOB_TIMEOUT
 from ._runtime import Asyncio
 from ._schedules import Schedule
 from ._session import Session, proxy_route, route, schedule_route
@@ -78,20 +79,33 @@ class AsyncClient:
         qos: Qos | None = None,
         channel_qos: Qos | None = None,
         update: bool | None = False,
+        accept_losses: bool | None = False,
     ) -> AsyncQueue:
         """A job queue. This makes no request: the queue's first use creates what is missing.
 
         That is the channel `name` with `channel_qos`, and its proxy `workers` with `qos`, which
         tries a job 25 times. With `keep_results`, such as "1d", the channel `name.results` keeps
-        results and progress for so long. Existing ones change only with `update`.
+        results and progress for so long.
+
+        A given property is set unless somebody has chosen another value. Then `work` raises, and
+        other calls warn, unless `update` changes it, as in `ensure_channel`.
         """
-        return AsyncQueue(self, QueueSetup(name, keep_results, qos, channel_qos, update))
+        changes = Changes(update, accept_losses)
+        return AsyncQueue(self, QueueSetup(name, keep_results, qos, channel_qos, changes))
 
     async def ensure_channel(
-        self, channel: str, *, qos: Qos | None = None, update: bool | None = False
+        self,
+        channel: str,
+        *,
+        qos: Qos | None = None,
+        update: bool | None = False,
+        accept_losses: bool | None = False,
     ) -> None:
-        """Creates a channel unless it exists. Other properties are an error, or with `update` set."""
-        await _admin.ensure_channel(self._session(), channel, qos, bool(update))
+        """Creates a channel unless it exists. Other properties are an error, or with `update` set.
+
+        A change that loses events is refused without `accept_losses`.
+        """
+        await _admin.ensure_channel(self._session(), channel, qos, Changes(update, accept_losses))
 
     async def ensure_proxy(
         self,
@@ -99,20 +113,22 @@ class AsyncClient:
         proxy: str,
         *,
         qos: Qos | None = None,
-        start: Position | None = "new",
+        start: Position | None = None,
         types: str | Sequence[str] | None = None,
         filter: str | None = None,
         update: bool | None = False,
+        accept_losses: bool | None = False,
     ) -> None:
         """Creates a durable consumer unless it exists. Other settings are an error, or with
-        `update` set.
+        `update` set. A change that loses events is refused without `accept_losses`.
 
-        A new one starts at `start`: "new", "all", a sequence, a time such as "-2h", or "last:100".
+        A channel's first proxy begins with the events that have waited for it, and a further one
+        with new events. `start` may name "new", "all", a sequence, a time such as "-2h", or "last:100".
         A time may also be a `datetime` with a time zone, or a negative `timedelta`.
         """
         settings = {"qos": qos, "from": start, "types": types, "filter": filter}
         path = proxy_route(channel, proxy)
-        await _admin.ensure_proxy(self._session(), path, settings, bool(update))
+        await _admin.ensure_proxy(self._session(), path, settings, Changes(update, accept_losses))
 
     async def backlog(self, channel: str, proxy: str) -> Backlog:
         """Counts the events of a proxy that are not settled."""
@@ -257,7 +273,7 @@ class AsyncClient:
         *,
         concurrency: int | None = 1,
         stop: asyncio.Event | None = None,
-        job_timeout: float | timedelta | None = None,
+        job_timeout: float | timedelta | None = JOB_TIMEOUT,
         until_empty: bool | None = False,
         middleware: Iterable[Middleware] | None = None,
         results: str | None = None,
@@ -267,9 +283,9 @@ class AsyncClient:
         """Calls `handler` for each event of a proxy until `stop`, or else SIGTERM or SIGINT.
 
         Returning acknowledges the event. An exception fails the attempt, and so does running for
-        `job_timeout` seconds; see also `Retry`, `Snooze` and `GiveUp`. A handler that is not
-        `async` runs in a thread. With `until_empty`, the call also returns when the backlog is
-        empty. Cancelling it cancels `async` handlers, and waits for the others.
+        `job_timeout` seconds, which `math.inf` lifts; see also `Retry`, `Snooze` and `GiveUp`. A
+        handler that is not `async` runs in a thread. With `until_empty`, the call also returns when
+        the backlog is empty. Cancelling it cancels `async` handlers, and waits for the others.
 
         `handler` may map types to handlers. Each `middleware` is called as `(delivery, call_next)`
         around every job, the first outermost. `results` names a channel with `keep_last`, which
@@ -299,7 +315,7 @@ class AsyncClient:
         *,
         concurrency: int | None = 1,
         stop: asyncio.Event | None = None,
-        job_timeout: float | timedelta | None = None,
+        job_timeout: float | timedelta | None = JOB_TIMEOUT,
         until_empty: bool | None = False,
         middleware: Iterable[Middleware] | None = None,
         results: str | None = None,

@@ -10,7 +10,7 @@ from typing import Any
 from typing_extensions import Self, Unpack
 
 from . import _admin, _keys, _schedules, _subjects
-from ._admin import Backlog, Position, Qos
+from ._admin import Backlog, Changes, Position, Qos
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
 from ._handlers import Handlers
 from ._json import Default
@@ -20,6 +20,7 @@ from ._publisher import Publisher
 from ._queue import Queue
 from ._queue_setup import QueueSetup
 from ._results import Awaited
+from ._rules import JOB_TIMEOUT
 from ._runtime import Blocking, complete
 from ._schedules import Schedule
 from ._session import Session, proxy_route, route, schedule_route
@@ -71,15 +72,24 @@ class Client:
         qos: Qos | None = None,
         channel_qos: Qos | None = None,
         update: bool | None = False,
+        accept_losses: bool | None = False,
     ) -> Queue:
         """A job queue, which is created at its first use: see `AsyncClient.queue`."""
-        return Queue(self, QueueSetup(name, keep_results, qos, channel_qos, update))
+        changes = Changes(update, accept_losses)
+        return Queue(self, QueueSetup(name, keep_results, qos, channel_qos, changes))
 
     def ensure_channel(
-        self, channel: str, *, qos: Qos | None = None, update: bool | None = False
+        self,
+        channel: str,
+        *,
+        qos: Qos | None = None,
+        update: bool | None = False,
+        accept_losses: bool | None = False,
     ) -> None:
         """Creates a channel unless it exists: see `AsyncClient.ensure_channel`."""
-        complete(_admin.ensure_channel(self._session(), channel, qos, bool(update)))
+        complete(
+            _admin.ensure_channel(self._session(), channel, qos, Changes(update, accept_losses))
+        )
 
     def ensure_proxy(
         self,
@@ -87,15 +97,18 @@ class Client:
         proxy: str,
         *,
         qos: Qos | None = None,
-        start: Position | None = "new",
+        start: Position | None = None,
         types: str | Sequence[str] | None = None,
         filter: str | None = None,
         update: bool | None = False,
+        accept_losses: bool | None = False,
     ) -> None:
         """Creates a durable consumer unless it exists: see `AsyncClient.ensure_proxy`."""
         settings = {"qos": qos, "from": start, "types": types, "filter": filter}
         path = proxy_route(channel, proxy)
-        complete(_admin.ensure_proxy(self._session(), path, settings, bool(update)))
+        complete(
+            _admin.ensure_proxy(self._session(), path, settings, Changes(update, accept_losses))
+        )
 
     def backlog(self, channel: str, proxy: str) -> Backlog:
         """Counts the events of a proxy that are not settled."""
@@ -213,7 +226,7 @@ class Client:
         *,
         concurrency: int | None = 1,
         stop: threading.Event | None = None,
-        job_timeout: float | timedelta | None = None,
+        job_timeout: float | timedelta | None = JOB_TIMEOUT,
         until_empty: bool | None = False,
         middleware: Iterable[Middleware] | None = None,
         results: str | None = None,
@@ -241,7 +254,7 @@ class Client:
         *,
         concurrency: int | None = 1,
         stop: threading.Event | None = None,
-        job_timeout: float | timedelta | None = None,
+        job_timeout: float | timedelta | None = JOB_TIMEOUT,
         until_empty: bool | None = False,
         middleware: Iterable[Middleware] | None = None,
         results: str | None = None,

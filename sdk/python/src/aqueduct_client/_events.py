@@ -243,12 +243,12 @@ class _UnsentOutbox(Outbox):
     """The outbox of a delivery that the program has made."""
 
     def add(self, channel: str, event: NewEvent) -> None:
-        super().add(channel, event)
         if WORKERS:
-            _mistakes.warn(
-                "this delivery is a copy or was made by hand, so its event is never sent; "
+            raise RuntimeError(
+                "this delivery is a copy or was made by hand, so no worker would send its event; "
                 "publish on the delivery that the handler was given"
             )
+        super().add(channel, event)
 
 
 class _NoBody(bytes):

@@ -40,7 +40,7 @@ class Jobs:
         handlers: Sequence[Handler],
         middleware: Sequence[Middleware],
         threads: Threads,
-        timeout: float | None,
+        timeout: float,
         stop_timeout: float | None,
         loop: Callable[[], asyncio.AbstractEventLoop],
         context: contextvars.Context,

@@ -3,15 +3,17 @@
 import re
 import threading
 import time
-from collections.abc import Iterable, Mapping
+from collections import ChainMap
+from collections.abc import Iterable
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
 from . import _json, _memory_status
+from ._errors import AqueductError
 from ._events import EVENTS_MAX
-from ._memory_channel import Channel, Proxy, Stored
-from ._memory_qos import DEFAULTS, PROXY_DEFAULTS, lacking, parse, refusal
-from ._nodes import Failure
+from ._memory_channel import Channel, Proxy, Stored, check_repeat
+from ._memory_qos import DEFAULTS, PROXY_DEFAULTS, effective, lacking, parse, refusal
+from ._nodes import Cause, Failure
 
 # A job that has run so many times more than `max_deliveries` would keep a test from ending.
 RUNS_MAX = 100
@@ -23,8 +25,13 @@ SETTLED = {
 }
 
 
-def _report(qos: Mapping[str, Any]) -> dict[str, Any]:
-    return {"properties": [{"property": name, "effective": of} for name, of in qos.items()]}
+def _report(qos: "ChainMap[str, Any]") -> dict[str, Any]:
+    return {
+        "properties": [
+            {"property": name, "effective": of, "own": qos.maps[0].get(name)}
+            for name, of in effective(qos).items()
+        ]
+    }
 
 
 def _check_name(name: str) -> None:
@@ -60,7 +67,7 @@ class Memory:
             times = []
             for proxy in [self._proxy(*source) for source in sources]:
                 for seq, entry in proxy.pending.items():
-                    runs_max = RUNS_MAX + proxy.qos["max_deliveries"]
+                    runs_max = RUNS_MAX + effective(proxy.qos)["max_deliveries"]
                     if entry.state == "waiting" and entry.deliveries >= runs_max:
                         raise RuntimeError(
                             f"event {seq} has run {entry.deliveries} times "
@@ -105,8 +112,7 @@ class Memory:
             case ["PATCH", "channels", name, "qos"]:
                 self.channel(name).qos.update(parse(body, DEFAULTS))
             case ["POST", "channels", name, "events"]:
-                events = body if isinstance(body, list) else [body]
-                return self._commit([{"channel": name, "event": of} for of in events], [])
+                return self._publish(name, body if isinstance(body, list) else [body])
             case ["POST", "transactions"]:
                 return self._commit(body["publish"], body["ack"])
             case ["GET", "channels", name, "events", seq]:
@@ -120,9 +126,14 @@ class Memory:
             case ["PUT", "channels", name, "proxies", proxy]:
                 self._ensure_proxy(self.channel(name), proxy, body)
             case ["POST", "channels", name, "proxies", proxy, "jobs", "cancel"]:
-                return self._cancel(self._proxy(name, proxy), body)
+                return self._cancel(self.channel(name), self._proxy(name, proxy), body)
             case ["GET", "channels", name, "proxies", proxy, "jobs", "status"]:
                 return self._status(name, self._proxy(name, proxy), query)
+            case ["POST", "channels", name, "proxies", proxy, "pull"]:
+                pulled = self._answer_proxy(self._proxy(name, proxy), "pull", body)
+                results = self._channels.get(f"{name}.results")
+                keeps_results = bool(results and results.qos["keep_last"])
+                return pulled | {"queue": {"keeps_results": keeps_results, "last_seq": 0}}
             case [_, "channels", name, "proxies", proxy, *rest]:
                 return self._answer_proxy(self._proxy(name, proxy), "/".join(rest), body)
             case _:
@@ -163,13 +174,16 @@ class Memory:
             results = self.channel(query["results"])
         return _memory_status.report(channel, id, found, results, self._now())
 
-    def _cancel(self, proxy: Proxy, body: Any) -> Any:
+    def _cancel(self, channel: Channel, proxy: Proxy, body: Any) -> Any:
         found = _memory_status.find(proxy, body["id"], body.get("seq"))
+        for entry in found:
+            if entry.stored.seq in proxy.pending:
+                channel.free_id(entry.stored)
         return {"jobs": [proxy.cancel(entry.stored.seq) for entry in found]}
 
     def _ensure_channel(self, name: str, qos: dict[str, Any]) -> None:
         _check_name(name)
-        if not qos.items() <= self._channels.setdefault(name, Channel(qos)).qos.items():
+        if not qos.items() <= effective(self._channels.setdefault(name, Channel(qos)).qos).items():
             raise refusal(409, "channel_exists", f"channel {name!r} exists with other properties")
 
     def _ensure_proxy(self, channel: Channel, name: str, body: Any) -> None:
@@ -179,27 +193,57 @@ class Memory:
         qos = parse(body["qos"], PROXY_DEFAULTS)
         types = _types(body["types"])
         if proxy := channel.proxies.get(name):
-            if not qos.items() <= proxy.qos.items() or (types and set(types) != set(proxy.types)):
+            has_qos = qos.items() <= effective(proxy.qos).items()
+            if not has_qos or (types and set(types) != set(proxy.types)):
                 raise refusal(409, "proxy_exists", f"proxy {name!r} exists with other settings")
             return
-        events = channel.events_from(str(body["from"] or "new"), self._now())
+        events = channel.events_from(str(body["from"] or ""), self._now())
         channel.proxies[name] = Proxy(channel.qos.new_child(qos), types)
         for stored in events:
             channel.proxies[name].offer(stored)
 
-    def _commit(self, events: list[Any], acks: list[Any]) -> Any:
+    def _checked(self, events: list[Any], is_atomic: bool) -> list[tuple[Channel, Stored]]:
         if len(events) > EVENTS_MAX:
             raise refusal(413, "bad_request", f"a request may have {EVENTS_MAX} events")
         now = self._now()
         checked: list[tuple[Channel, Stored]] = []
+        earlier: dict[object, Stored] = {}
         try:
             for of in events:
-                checked.append(
-                    (self.channel(of["channel"]), Stored(of["event"], now, self._skipped))
-                )
+                channel = self.channel(of["channel"])
+                stored = Stored(of["event"], now, self._skipped)
+                if is_atomic and channel.qos["dedup_window"]:
+                    own = earlier.setdefault((channel, stored.id), stored)
+                    check_repeat(stored, channel.original(stored) or own)
+                checked.append((channel, stored))
         except Failure as failure:
             failure.event_at = len(checked)
             raise
+        return checked
+
+    def _publish(self, name: str, events: list[Any]) -> Any:
+        """A conflict of ids refuses only its own event."""
+        results: list[dict[str, Any]] = []
+        for channel, stored in self._checked(
+            [{"channel": name, "event": of} for of in events], False
+        ):
+            try:
+                check_repeat(stored, channel.original(stored))
+                results.append(channel.accept(stored))
+            except Failure as failure:
+                error = failure.error
+                results.append(
+                    {"error": {"code": error.code, "message": error.message, "hint": ""}}
+                )
+        errors = [result["error"] for result in results if "error" in result]
+        if not errors:
+            return {"accepted": results}
+        code = "id_conflict" if len(errors) == len(results) else "partly_accepted"
+        raise Failure(Cause.REFUSED, AqueductError(code, errors[0]["message"], "", 409, results))
+
+    def _commit(self, events: list[Any], acks: list[Any]) -> Any:
+        now = self._now()
+        checked = self._checked(events, True)
         if not all(self._proxy(of["channel"], of["proxy"]).is_pending(of["token"]) for of in acks):
             raise refusal(409, "already_settled", "the job is cancelled")
         for ack in acks:

@@ -9,9 +9,14 @@ from typing import Any
 
 from . import _json
 from ._events import JSON_TYPES
-from ._memory_qos import DEFAULTS, backoff_ms, lacking, milliseconds, refusal
+from ._memory_qos import DEFAULTS, backoff_ms, effective, lacking, milliseconds, refusal
 
 EVENT_BYTES_MAX = 1 << 20
+# The attributes that may differ between an event and its repeat.
+UNCOMPARED = (
+    *("time", "datacontenttype", "traceparent", "tracestate"),
+    *("aqpriority", "aqstartms", "aqtimeoutms"),
+)
 
 
 class Stored:
@@ -37,6 +42,13 @@ class Stored:
         if len(self.body) > EVENT_BYTES_MAX:
             raise refusal(413, "event_too_large", f"an event may have {EVENT_BYTES_MAX} bytes")
         self._text = _json.dumps(event)
+        self.id = (self.attributes["source"], self.attributes["id"])
+
+    def content(self) -> object:
+        """What a repeat has in common with the event."""
+        return self.body, {
+            name: of for name, of in self.attributes.items() if name not in UNCOMPARED
+        }
 
     def _check_attributes(self) -> None:
         if "aqstopms" in self.attributes:
@@ -106,7 +118,8 @@ class Proxy:
     def deliverable(self, now: float) -> list[Entry]:
         """The events that a pull could get, in their order."""
         ready = [of for of in self.pending.values() if of.state == "waiting" and of.due <= now]
-        if self.qos["order_policy"] == "priority":
+        order = self.qos["order_policy"]
+        if order == "priority" or (order == "any" and not self.qos["order_by_key"]):
             ready.sort(key=lambda entry: -entry.stored.attributes.get("aqpriority", 0))
         if not self.qos["order_by_key"]:
             return ready
@@ -146,7 +159,8 @@ class Proxy:
         if action in ("nack", "give_up"):
             entry.reason = options.get("reason", "no reason given")
             entry.failures += 1
-        limit = self.qos["max_deliveries"]
+        qos = effective(self.qos)
+        limit = qos["max_deliveries"]
         if action == "ack":
             self.end(seq, "acked")
         elif action == "give_up":
@@ -156,8 +170,15 @@ class Proxy:
         else:
             entry.state = "waiting"
             entry.due = now + options.get("delay_ms", 0)
-            if options.get("back_off"):
-                entry.due = now + backoff_ms(self.qos, entry.failures)
+            if action == "nack" and options.get("back_off", "delay_ms" not in options):
+                entry.due = now + backoff_ms(qos, entry.failures)
+
+
+def check_repeat(stored: Stored, first: Stored | None) -> None:
+    """Refuses another event under a known id."""
+    if first and first.content() != stored.content():
+        owner = f"event {first.seq}, which is stored and" if first.seq else "an earlier event that"
+        raise refusal(409, "id_conflict", f"the id belongs to {owner} has other content")
 
 
 def _seq(token: str) -> int:
@@ -178,12 +199,22 @@ class Channel:
         self._last: dict[str, Stored] = {}
         self._ids: dict[tuple[str, str], Stored] = {}
 
+    def original(self, stored: Stored) -> Stored | None:
+        """The event that still has this one's id."""
+        first = self._ids.get(stored.id)
+        return (
+            first if first and stored.accepted < first.accepted + self.qos["dedup_window"] else None
+        )
+
+    def free_id(self, stored: Stored) -> None:
+        """Lets a cancelled job be enqueued again."""
+        if self._ids.get(stored.id) is stored:
+            del self._ids[stored.id]
+
     def accept(self, stored: Stored) -> dict[str, Any]:
-        id = (stored.attributes["source"], stored.attributes["id"])
-        first = self._ids.get(id)
-        if first and stored.accepted < first.accepted + self.qos["dedup_window"]:
+        if first := self.original(stored):
             return {"seq": first.seq, "duplicate": True}
-        self._ids[id] = stored
+        self._ids[stored.id] = stored
         self.events.append(stored)
         stored.seq = len(self.events)
         if self.qos["keep_last"] and "subject" in stored.attributes:
@@ -193,6 +224,8 @@ class Channel:
         return {"seq": stored.seq, "duplicate": False}
 
     def events_from(self, start: str, now: float) -> list[Stored]:
+        if not start:  # events wait for the first proxy
+            return [] if self.proxies or self.qos["history_events"] == 0 else self.events
         if start != "new" and self.events and self.qos["history_events"] == 0:
             raise lacking("a start in the past with history_events=0")
         if start in ("new", "all"):

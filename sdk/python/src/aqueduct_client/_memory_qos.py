@@ -9,11 +9,11 @@ from ._nodes import Cause, Failure
 
 PROXY_DEFAULTS: dict[str, Any] = {
     "ack_wait": 30_000,
-    "max_deliveries": 0,
+    "max_deliveries": None,
     "order_by_key": False,
-    "order_policy": "fifo",
-    "redelivery_delay": "0",
-    "redelivery_delay_max": 0,
+    "order_policy": "any",
+    "redelivery_delay": None,
+    "redelivery_delay_max": None,
 }
 DEFAULTS = PROXY_DEFAULTS | {
     "dedup_window": 120_000,
@@ -23,7 +23,8 @@ DEFAULTS = PROXY_DEFAULTS | {
 }
 UNITS = {"": 1, "ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 DURATION = r"(\d+(?:\.\d+)?) ?(ms|s|min|m|h|d|$) ?"
-BACKOFF_MS_MAX = 60_000
+BACKOFF_MS_MAX = 3_600_000
+ATTEMPTS = 25
 
 
 def refusal(status: int, code: str, message: str) -> Failure:
@@ -47,7 +48,7 @@ def _value(name: str, text: str) -> object:
     match name:
         case "keep_last" | "order_by_key" if text in ("true", "false"):
             return text == "true"
-        case "order_policy" if text in ("fifo", "priority"):
+        case "order_policy" if text in ("any", "fifo", "priority"):
             return text
         case "max_deliveries" if text.isdecimal():
             return int(text)
@@ -67,11 +68,21 @@ def milliseconds(text: str) -> int:
     return round(sum(float(count) * UNITS[unit] for count, unit in re.findall(DURATION, text)))
 
 
+def effective(qos: Mapping[str, Any]) -> dict[str, Any]:
+    """The values in effect. Some defaults depend on other properties."""
+    defaults = {
+        "max_deliveries": 0 if qos["order_by_key"] else ATTEMPTS,  # a dead letter breaks the order
+        "redelivery_delay": "0",
+        "redelivery_delay_max": BACKOFF_MS_MAX if qos["redelivery_delay"] is None else 0,
+    }
+    return {name: defaults.get(name) if of is None else of for name, of in qos.items()}
+
+
 def backoff_ms(qos: Mapping[str, Any], failures: int) -> int:
     """The delay after so many failed attempts, without a node's jitter."""
     steps = [] if qos["redelivery_delay"] == "0" else qos["redelivery_delay"].split("/")
     if failures <= len(steps):
         return int(steps[failures - 1])
     last = int(steps[-1]) if steps else 0
-    limit: int = qos["redelivery_delay_max"] or (last if steps else BACKOFF_MS_MAX)
+    limit: int = qos["redelivery_delay_max"] or last
     return max(min((last or 500) << min(failures - len(steps), 32), limit), last)

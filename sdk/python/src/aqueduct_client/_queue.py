@@ -18,7 +18,7 @@ from ._publisher import Publisher
 from ._queue_setup import QueueSetup
 from ._queued import JobStatus, Queued, Was
 from ._results import channel_name
-from ._rules import QUEUE_JOB_TIMEOUT, QUEUE_PROXY, QUEUE_STOP_TIMEOUT
+from ._rules import JOB_TIMEOUT, QUEUE_PROXY, QUEUE_STOP_TIMEOUT
 from ._runtime import complete
 from ._session import Session
 from ._worker import Flag, WorkOptions
@@ -64,13 +64,13 @@ class _Calls:
             [(self.name, QUEUE_PROXY, handler)],
             concurrency,
             stop,
-            QUEUE_JOB_TIMEOUT if job_timeout is None else job_timeout,
+            job_timeout,
             until_empty,
             middleware,
             self._setup.results,
             True if interrupt is None else interrupt,
             QUEUE_STOP_TIMEOUT if stop_timeout is None else stop_timeout,
-            self._setup.ensure,
+            partial(self._setup.ensure, is_worker=True),
         )
 
     async def _status(self, session: Session, job: Accepted | str) -> JobStatus:
@@ -97,7 +97,7 @@ class _Calls:
         if self._setup.results is None:
             raise ValueError(
                 f"the queue {self.name!r} keeps no results and no progress: "
-                'give it `keep_results`, such as "1d", here and in its workers'
+                'give it `keep_results`, such as "1d"'
             )
         return self._setup.results
 
@@ -135,7 +135,7 @@ class AsyncQueue(_Calls):
         *,
         concurrency: int | None = 1,
         stop: asyncio.Event | None = None,
-        job_timeout: float | timedelta | None = QUEUE_JOB_TIMEOUT,
+        job_timeout: float | timedelta | None = JOB_TIMEOUT,
         until_empty: bool | None = False,
         middleware: Iterable[Middleware] | None = None,
         interrupt: bool | None = True,
@@ -214,7 +214,7 @@ class Queue(_Calls):
         *,
         concurrency: int | None = 1,
         stop: threading.Event | None = None,
-        job_timeout: float | timedelta | None = QUEUE_JOB_TIMEOUT,
+        job_timeout: float | timedelta | None = JOB_TIMEOUT,
         until_empty: bool | None = False,
         middleware: Iterable[Middleware] | None = None,
         interrupt: bool | None = True,

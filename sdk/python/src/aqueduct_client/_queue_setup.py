@@ -6,18 +6,18 @@ from functools import partial
 from typing import TypeVar
 
 from . import _admin, _mistakes
-from ._admin import Qos
+from ._admin import Changes, Qos
 from ._errors import AqueductError
 from ._results import channel_name
 from ._rules import QUEUE_PROXY, QUEUE_QOS
-from ._session import Session, proxy_route
+from ._session import Session, proxy_route, route
 
 T = TypeVar("T")
 
 EXISTS = ("channel_exists", "proxy_exists")
 GONE = ("unknown_channel", "unknown_proxy")
 
-Ensure = Callable[[Qos, bool], Awaitable[None]]
+Ensure = Callable[[Qos, Changes], Awaitable[None]]
 
 
 class QueueSetup:
@@ -29,7 +29,7 @@ class QueueSetup:
         keep_results: str | float | timedelta | None,
         qos: Qos | None,
         channel_qos: Qos | None,
-        update: bool | None,
+        changes: Changes,
     ) -> None:
         self.path = proxy_route(name, QUEUE_PROXY)
         self.name = channel_name(name)
@@ -37,7 +37,7 @@ class QueueSetup:
         self._results_qos = _admin.present({"keep_last": True, "keep_last_age": _age(keep_results)})
         self._qos = _admin.present(qos)
         self._channel_qos = _admin.present(channel_qos)
-        self._update = bool(update)
+        self._changes = changes
         self._is_ensured = False
 
     async def use(self, session: Session, call: Callable[[], Awaitable[T]]) -> T:
@@ -52,46 +52,74 @@ class QueueSetup:
         await self.ensure(session)
         return await call()
 
-    async def ensure(self, session: Session) -> None:
+    async def ensure(self, session: Session, is_worker: bool = False) -> None:
+        """A worker raises if somebody has chosen another value. A refused job could be lost."""
+        ensure = partial(self._ensure, session, is_worker)
         channel = partial(_admin.ensure_channel, session, self.name)
-        await self._ensure(f"the channel {self.name!r}", channel, {}, self._channel_qos)
+        await ensure(f"{route(self.name)}/qos", channel, {}, self._channel_qos)
         # A proxy's own default would hide what the caller has given for the channel.
         defaults = {name: of for name, of in QUEUE_QOS.items() if name not in self._channel_qos}
-        proxy = partial(self._proxy, session)
-        await self._ensure(f"the proxy of {self.name!r}", proxy, defaults, self._qos)
+        await ensure(self.path, partial(self._proxy, session), defaults, self._qos)
         if self.results is not None:
             results = partial(_admin.ensure_channel, session, self.results)
-            what = f"the channel {self.results!r}"
-            try:
-                await self._ensure(what, results, {"history_events": 0}, self._results_qos)
-            except AqueductError as error:
-                # A user who only enqueues does not need it. Calls that do are refused themselves.
-                if not _lacks_right(error):
-                    raise
+            path = f"{route(self.results)}/qos"
+            await ensure(path, results, {"history_events": 0}, self._results_qos, is_optional=True)
         self._is_ensured = True
 
-    async def _proxy(self, session: Session, qos: Qos, update: bool) -> None:
+    async def _proxy(self, session: Session, qos: Qos, changes: Changes) -> None:
         settings = {"qos": qos, "from": "all", "types": None, "filter": None}
-        await _admin.ensure_proxy(session, self.path, settings, update)
+        await _admin.ensure_proxy(session, self.path, settings, changes)
 
-    async def _ensure(self, what: str, ensure: Ensure, defaults: Qos, given: Qos) -> None:
-        """The defaults count only for what is new."""
-        refusal = await _refusal(ensure({**defaults, **given}, False))
+    async def _ensure(
+        self,
+        session: Session,
+        is_worker: bool,
+        path: str,
+        ensure: Ensure,
+        defaults: Qos,
+        given: Qos,
+        *,
+        is_optional: bool = False,
+    ) -> None:
+        """The defaults count only for what is new. `path` reports the properties."""
+        refusal = await _refusal(ensure({**defaults, **given}, Changes()))
         if refusal is None:
             return
-        if _lacks_right(refusal):
-            await ensure({}, False)  # it raises unless the user can see that it exists
-        if given and await _refusal(ensure(given, self._update)):
-            advice = "use a user with the right manage" if self._update else "give update=True"
+        # This is refused unless the user can see that it exists.
+        if _lacks_right(refusal) and (unseen := await _refusal(ensure({}, Changes()))):
+            # A user who only enqueues needs no results. Calls that do are refused themselves.
+            if is_optional:
+                return
+            raise unseen
+        refusal = await _refusal(ensure(given, self._changes)) if given else None
+        if refusal is None:
+            return
+        if is_worker and self._changes.update:
+            raise refusal
+        unchosen = await _unchosen(session, path, ensure, defaults, given)
+        await ensure(unchosen, self._changes._replace(update=True))
+        if refusal := await _refusal(ensure(given, Changes())):
+            hint = "give the present values or none, or update=True as a user with the right manage"
+            if is_worker:
+                raise AqueductError(refusal.code, refusal.message, hint, refusal.status)
             _mistakes.warn_once(
-                f"{what} keeps its settings, which differ from {dict(given)}; "
-                f"to change them, {advice}"
+                f"the queue {self.name!r} keeps its settings: {refusal.message}; {hint}"
             )
+
+
+async def _unchosen(session: Session, path: str, ensure: Ensure, defaults: Qos, given: Qos) -> Qos:
+    """The given properties that have no stored value, or only the default of a new queue."""
+    stored = (await session.call(_admin.describe(path)))["properties"]
+    chosen = {_admin.plain_name(of["property"]) for of in stored if of["own"] is not None}
+    for name, default in defaults.items():
+        if not await _refusal(ensure({name: default}, Changes())):
+            chosen.discard(_admin.plain_name(name))
+    return {name: of for name, of in given.items() if _admin.plain_name(name) not in chosen}
 
 
 def _lacks_right(error: AqueductError) -> bool:
     # A quota refuses with the same code, and then something is certainly missing.
-    return error.code == "not_allowed" and error.quota is None
+    return error.code == "not_allowed" and error.status == 403 and error.quota is None
 
 
 async def _refusal(ensuring: Awaitable[None]) -> AqueductError | None:

@@ -66,7 +66,7 @@ class Queued:
             return found.result.data
         if found.phase == "succeeded":
             message = f"job {found.id!r} is done, but has no result in {results!r}"
-            hint = "it has expired, that channel was full, or the worker keeps no results"
+            hint = "it has expired, or the job ran before the queue kept results"
             raise AqueductError("not_found", message, hint)
         if found.phase in _status.ENDED:
             raise JobFailed(found.id, found.reason or found.phase)

@@ -33,9 +33,10 @@ UNKNOWN_TYPE_DELIVERIES = 60
 RESULT = "aqueduct.result"
 FAILURE = "aqueduct.failure"
 
+JOB_TIMEOUT = 1800.0
+
 QUEUE_PROXY = "workers"
 QUEUE_QOS: dict[str, str | int] = {"max_deliveries": 25, "redelivery_delay_max": "1h"}
-QUEUE_JOB_TIMEOUT = 1800.0
 QUEUE_STOP_TIMEOUT = 25.0
 
 VERDICTS = {"success": "ack", "error": "back_off"}

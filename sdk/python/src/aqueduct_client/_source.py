@@ -22,7 +22,7 @@ from ._middleware import call
 from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure
 from ._reporter import Reporter
 from ._results import JobName, channel_name
-from ._rules import LAST_PULL_TIMEOUT, Interruption
+from ._rules import LAST_PULL_TIMEOUT, QUEUE_PROXY, Interruption
 from ._runtime import Blocking, complete
 from ._session import JSON, Pin, Request, Session, Unwanted, proxy_route
 from ._transactions import Step, Steps
@@ -38,12 +38,6 @@ QOS_AGE_MAX = 10.0
 LEASE_MS_MAX = 43_200_000
 
 Call = Callable[[Request], Any]
-
-
-def _drop_progress(_: object) -> None:
-    _mistakes.warn_once(
-        "a job's progress is dropped: give its queue `keep_results`, or give `work` its `results`"
-    )
 
 
 @dataclass
@@ -75,6 +69,9 @@ class Source:
         self.channel = channel_name(channel)
         self.proxy = os.fsdecode(_json.plain(proxy))
         self.results = worker.results
+        self.reporter = worker.reporter
+        self.found_results: str | None = None
+        """The queue's channel of results, if a pull has found one that the worker was not given."""
         self.held: deque[Job] = deque()
         """The jobs that are pulled, and have no place yet."""
         self.is_waiting = False
@@ -103,6 +100,8 @@ class Source:
         self._steps = Steps(worker.session, self.leases, worker.is_stopped, worker.on_error)
 
     def _adopt(self, qos: Mapping[str, Any]) -> None:
+        # The queue kept no results when this was its newest job.
+        self._no_results_through = 0
         self._attempts: int = qos["max_deliveries"]
         self._lease_ms: int = min(qos["ack_wait"], LEASE_MS_MAX)
 
@@ -144,7 +143,13 @@ class Source:
             if may_have_leased:
                 self._repeats_last_pull = True
                 Blocking().spawn(self._repeat_last_pull(self._request(id, count, 0)))
+        if answer and (queue := answer.get("queue")) and self._looks_for_results():
+            self._no_results_through = queue["last_seq"]
+            self.found_results = f"{self.channel}.results" if queue["keeps_results"] else None
         self._hold(answer["deliveries"] if answer else [])
+
+    def _looks_for_results(self) -> bool:
+        return self.proxy == QUEUE_PROXY and not (self.results or self.found_results)
 
     def is_pulling(self) -> bool:
         """Whether a pull in the background may still bring events."""
@@ -193,25 +198,27 @@ class Source:
         }
         body = _json.ENCODER.encode(options | more).encode()
         request = Request("POST", f"{self.path}/pull", "deliveries", body, wait=wait, pin=self._pin)
-        request.headers = f"{JSON}Prefer: body-once\r\n"
+        look = f", results-after={self._no_results_through}" if self._looks_for_results() else ""
+        request.headers = f"{JSON}Prefer: body-once{look}\r\n"
         return request
 
     def _hold(self, deliveries: list[Any]) -> None:
-        reporter = self._worker.reporter
         interrupt = self._worker.interrupt
         for pulled in deliveries:
             outbox = Outbox(self._worker.json_default)
             delivery = read_delivery(pulled, outbox)
             handler = self._routes.get(delivery.type)
             job = Job(self, pulled["token"], delivery, outbox, handler, bool(pulled.get("suspect")))
-            outbox.on_progress = (
-                partial(self._progress, reporter, job.name()) if reporter else _drop_progress
-            )
+            outbox.on_progress = partial(self._progress, job.name())
             self.leases.add(job.token, delivery.seq, partial(interrupt, job) if interrupt else None)
             self.held.append(job)
 
-    def _progress(self, reporter: Reporter, job: JobName, value: object) -> None:
-        reporter.progress(job, encode(job.progress(value), self._worker.json_default))
+    def _progress(self, job: JobName, value: object) -> None:
+        if reporter := self.reporter:
+            reporter.progress(job, encode(job.progress(value), self._worker.json_default))
+        else:
+            advice = "give its queue `keep_results`, or give `work` its `results`"
+            _mistakes.warn_once(f"a job's progress is dropped: {advice}")
 
     def keep_result(self, job: Job, value: object) -> None:
         """Prepares the result that goes with the job's acknowledgement."""
@@ -233,23 +240,22 @@ class Source:
         job.result = job.context.copy().run(encode_for, results, failure, None)
 
     def _result_refused(self, job: Job, is_replaced: bool, refusal: Failure) -> None:
+        """No further run could store the result: its channel was removed, or the event is bad."""
         error = refusal.error
         assert self.results is not None
-        if is_replaced or refusal.is_channel_full or error.code == "unknown_channel":
-            self._drop_result(job, error.message, error.hint)
+        if is_replaced or error.code == "unknown_channel":
+            job.result = None
+            message = f"a job is acknowledged without its result in {self.results!r}"
+            self._worker.session.nodes.warn({"message": message, "hint": error.message})
         else:
             self._replace_result(job, self.results, error)
         self._commit(job, is_replaced=True)
 
-    def _drop_result(self, job: Job, cause: str, hint: str) -> None:
-        job.result = None
-        message = f"a job is acknowledged without its result in {self.results!r}: {cause}"
-        self._worker.session.nodes.warn({"message": message, "hint": hint or "it is dropped"})
-
     def _commit(self, job: Job, is_replaced: bool = False) -> None:
         events = job.outbox.close()
         if job.result and len(events) == EVENTS_MAX:
-            self._drop_result(job, f"the job has published {EVENTS_MAX} events", "split the job")
+            message = f"a job with a result can publish at most {EVENTS_MAX - 1} events: split it"
+            return self.settle(job, job.verdict(ValueError(message)))
         ack = (self.channel, self.proxy, job.token)
         step = Step(job.delivery.seq, ack, events, partial(self._end_step, job))
         if job.result:
@@ -265,7 +271,7 @@ class Source:
     def settle(self, job: Job, verdict: Verdict | None) -> None:
         """Sends a job's verdict. With `None`, it goes back without a failed attempt."""
         events = job.outbox.close()
-        reporter = self._worker.reporter
+        reporter = self.reporter
         if (events or job.result) and verdict == ACK:
             self.leases.expect_end(job.token)
             self._commit(job)

@@ -34,8 +34,6 @@ class Stream:
         self._path = path
         self._query = urlencode([(name, _json.plain(value)) for name, value in selection])
         self._until = "" if until is None else str(position("until", until))
-        # A start with `time:` and no end gets only gaps with sequences, and the node warns instead.
-        self._takes_start_gap = bool(self._until) or not str(begin).lower().startswith("time:")
         # What `until` came to at the node. Unlike "now", it stays the same on the next connection.
         self._end = ""
         self._has_ended = False
@@ -129,7 +127,7 @@ class Stream:
             self._items.append(read_event(data))
         elif name == "gap":
             self._items.append(Gap(data["first"], data["last"]))
-        elif name == "start_gap" and self._takes_start_gap:
+        elif name == "start_gap":
             self._items.append(Gap())
         elif name == "warning":
             session.nodes.warn(data)

@@ -110,16 +110,16 @@ class Step:
     on_end: Callable[[Failure | None], None]
     """Gets the refusal, or `None` if the worker has nothing more to do for the job."""
     on_result_refused: Callable[[Failure], None] | None = None
-    """Is called instead if the last event is the job's result, and the refusal is for that."""
+    """Is called instead if the last event is the job's result, and can never be stored."""
     id: str = field(default_factory=_new_id)
     since: float = field(default_factory=time.monotonic)
 
 
-def _is_for_last_event(step: Step, refusal: Failure) -> bool:
-    if refusal.cause is Cause.FULL and not refusal.is_channel_full:
-        return False  # the cluster is only busy
+def _cannot_store_last_event(step: Step, refusal: Failure) -> bool:
+    if refusal.error.status not in (400, 413) and refusal.error.code != "unknown_channel":
+        return False
     if refusal.event_at is None:
-        return refusal.error.status == 413 or (refusal.is_channel_full and len(step.events) == 1)
+        return refusal.error.status == 413
     return refusal.event_at == len(step.events) - 1
 
 
@@ -200,7 +200,7 @@ class Steps:
             # New ids are safe, because only one transaction can acknowledge an event.
             self._send(steps[: len(steps) // 2])
             self._send(steps[len(steps) // 2 :])
-        elif first.on_result_refused and _is_for_last_event(first, refusal):
+        elif first.on_result_refused and _cannot_store_last_event(first, refusal):
             first.on_result_refused(refusal)
         elif refusal.cause is Cause.FULL:
             self._session.nodes.warn({"message": refusal.error.message, "hint": "trying again"})

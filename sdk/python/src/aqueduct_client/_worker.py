@@ -136,9 +136,10 @@ class Worker:
         concurrency = 1 if options.concurrency is None else options.concurrency
         if not 1 <= concurrency <= TOKENS_MAX or concurrency % 1:
             raise ValueError(f"concurrency must be from 1 to {TOKENS_MAX}, not {concurrency}")
-        self._timeout = None if options.job_timeout is None else seconds(options.job_timeout)
-        if self._timeout is not None and self._timeout <= 0:
-            raise ValueError(f"job_timeout must be above 0, or None, not {options.job_timeout}")
+        timeout = options.job_timeout
+        self._timeout = _rules.JOB_TIMEOUT if timeout is None else seconds(timeout)
+        if self._timeout <= 0:
+            raise ValueError(f"job_timeout must be above 0, or math.inf, not {timeout}")
         self._stop_timeout = None if options.stop_timeout is None else seconds(options.stop_timeout)
         if self._stop_timeout is not None and self._stop_timeout < 0:
             raise ValueError(f"stop_timeout must be 0 or more, or None, not {options.stop_timeout}")
@@ -153,6 +154,7 @@ class Worker:
         self._sources: list[Source] = []
         # The source whose acks wait for its next pull, which is the worker's next request.
         self._keeping: Source | None = None
+        self._reporters = ExitStack()
         self._suspects = Suspects()
         self._pid = os.getpid()
         self._changed = Wakeup()
@@ -224,17 +226,13 @@ class Worker:
         self._ensure_queue()
         results = self._options.results
         with ExitStack() as stack:
-            reporter = None
-            if results is not None:
-                self._check_results(channel_name(results))
-                reporter = Reporter(self._session, results, self._fail)
-                stack.callback(reporter.close)
+            stack.enter_context(self._reporters)
             shared = Shared(
                 self._session,
                 _new_name(),
                 self._json_default,
                 results,
-                reporter,
+                None if results is None else self._open_results(results),
                 self._renewal_interval,
                 self._interrupt if self._options.interrupt else None,
                 self._changed.set,
@@ -270,6 +268,10 @@ class Worker:
             finally:
                 self._drain()
 
+    def _open_results(self, results: str) -> Reporter:
+        self._check_results(channel_name(results))
+        return self._reporters.enter_context(closing(Reporter(self._session, results, self._fail)))
+
     def _ensure_queue(self) -> None:
         """Like the worker's other requests, it outlasts an outage and ends at a stop."""
         while self._options.ensure_queue and not self._should_stop():
@@ -293,7 +295,8 @@ class Worker:
     def _handler_threads(self) -> Threads:
         # Such a worker has nothing to do while its handler runs, so it saves two changes of thread.
         is_serial = self._concurrency == 1 and len(self._sources) == 1
-        is_watched = self._timeout or self._options.interrupt or self._stop_timeout is not None
+        has_limit = self._timeout < math.inf or self._stop_timeout is not None
+        is_watched = has_limit or self._options.interrupt
         kind = NoThreads if is_serial and not (is_watched or self._middleware) else Threads
         return kind("aqueduct-handler", self._concurrency, self._fail)
 
@@ -364,7 +367,11 @@ class Worker:
                 if source is not self._keeping:
                     self._keep_acks(None)
                 self._pull(source, free)
-            if pulled := [source.held.popleft() for _ in range(min(len(source.held), free))]:
+            if count := min(len(source.held), free):
+                if source.found_results and not source.results:
+                    source.reporter = self._open_results(source.found_results)
+                    source.results = source.found_results
+                pulled = [source.held.popleft() for _ in range(count)]
                 self._keep_acks(None if source.is_waiting else source)
                 self._suspects.held.update({job: source.leases for job in pulled if job.is_suspect})
                 return jobs.start([job for job in pulled if not job.is_suspect])

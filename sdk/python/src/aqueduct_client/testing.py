@@ -16,7 +16,7 @@ from ._json import Default, plain
 from ._memory import Memory
 from ._memory_channel import Channel
 from ._nodes import Failure
-from ._rules import QUEUE_JOB_TIMEOUT
+from ._rules import JOB_TIMEOUT
 from ._session import MEMORY_PAUSE
 from ._source import Source
 from ._threads import Threads
@@ -72,9 +72,8 @@ class _InlineWorker(_MemoryWorker):
     _caller: _CallingThread | None = None
 
     def start(self, on_end: Callable[[], object] = lambda: None) -> None:
-        # No test runs into a queue's default limit.
-        is_default = self._options.ensure_queue and (self._timeout or 0) >= QUEUE_JOB_TIMEOUT
-        if self._concurrency == 1 and (self._timeout is None or is_default):
+        # No test runs into the default limit.
+        if self._concurrency == 1 and self._timeout >= JOB_TIMEOUT:
             self._caller = _CallingThread("", 1, self._fail)
         super().start(self._caller.close if self._caller else on_end)
 

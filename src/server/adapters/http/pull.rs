@@ -28,6 +28,7 @@ use crate::core::access::Need;
 use crate::core::filter::Origin;
 use crate::types::Name;
 use crate::types::limits::{LEASE_MS_MAX, PULL_WAIT_MS_MAX};
+use crate::wire::admin::QueueResults;
 use crate::wire::{DeadLetter, LeaseRule};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
@@ -78,6 +79,9 @@ struct Pulled {
     /// Names this run of the node, if the proxy is exclusive. See the header `Aqueduct-Instance`.
     #[serde(skip_serializing_if = "Option::is_none")]
     instance: Option<String>,
+    /// Present if an event is newer than the sequence in `Prefer: results-after`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queue: Option<QueueResults>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     #[schema(required = false)]
     warnings: Warnings,
@@ -135,7 +139,8 @@ enum Bodies {
         ("Aqueduct-Instance" = Option<String>, Header, nullable = false,
             description = "The `instance` of an earlier pull. Any other node answers 421."),
         ("Prefer" = Option<String>, Header, nullable = false, example = "body-once",
-            description = "`body-once`: with `body_base64`, leave the data out of each event."),
+            description = "`body-once`: with `body_base64`, leave the data out of each event. \
+                `results-after=SEQUENCE`: add `queue` to an answer that has a later event."),
     ),
     request_body(content = Option<PullRequest>, example = json!({"max": 100, "wait_ms": 1000})),
     responses(
@@ -182,6 +187,16 @@ async fn pull(
         _ => poll.run().await?,
     };
     if let Some((leased, known)) = polled {
+        let after = preference(&headers, "results-after").and_then(|seq| seq.parse::<u64>().ok());
+        if after.is_some_and(|after| leased.iter().any(|(_, delivery, _)| delivery.seq > after)) {
+            match Box::pin(queue_results(&poll)).await {
+                Ok(queue) => answer.queue = queue,
+                Err(error) if settles => {
+                    return Ok(Json(Pulled { pull_error: Some(error), ..answer }));
+                }
+                Err(error) => return Err(error),
+            }
+        }
         known
             .failing_filter
             .iter()
@@ -191,6 +206,11 @@ async fn pull(
         answer.instance = known.exclusive.then(|| instance::name(caller.api()));
     }
     Ok(Json(answer))
+}
+
+async fn queue_results(poll: &Poll<'_>) -> Result<Option<QueueResults>, ApiError> {
+    let admin = poll.caller.admin();
+    Ok(admin.backlogs(&poll.channel, Some(poll.proxy.clone())).await?.value.queue)
 }
 
 async fn settle_first(

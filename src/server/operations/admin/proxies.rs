@@ -1,13 +1,15 @@
 //! Admin operations that count the backlogs of proxies, and find proxies in all channels.
 
+use aqueduct_client::unstable::results;
+
 use super::context::AdminContext;
 use super::qos::find_channel;
 use super::rejections::{find_proxy, no_longer_leader};
-use super::report::PAGE_ITEMS;
+use super::report::{PAGE_ITEMS, last_seq};
 use crate::core::access::{Need, Principal};
 use crate::core::machine::{Machine, Proxy};
 use crate::types::{Name, ProxyId, Rejection};
-use crate::wire::admin::{BacklogList, ProxiesFound, ProxySearch};
+use crate::wire::admin::{BacklogList, ProxiesFound, ProxySearch, QueueResults};
 
 impl AdminContext {
     /// Counts the pending events of a channel's proxies by state, or those of `only`.
@@ -26,6 +28,7 @@ impl AdminContext {
         let backlogs = self.delivery().backlogs(&ids).await.ok_or_else(no_longer_leader)?;
         let activities = self.delivery().activities(&ids).await.ok_or_else(no_longer_leader)?;
         let mut list = BacklogList::default();
+        list.queue = self.replica().read(|machine| queue_results(machine, name));
         for (name, id) in names.into_iter().zip(ids) {
             list.backlogs.extend(backlogs.get(&id).map(|backlog| (name.clone(), *backlog)));
             list.activities.extend(activities.get(&id).map(|activity| (name, *activity)));
@@ -42,6 +45,17 @@ impl AdminContext {
         let principal = principal.clone();
         self.read_copy(move |machines| find(machines.replicated(), &principal, &search)).await
     }
+}
+
+fn queue_results(machine: &Machine, name: &Name) -> Option<QueueResults> {
+    let channel = machine.channel_by_name(name)?;
+    let exists =
+        results::channel_of(name).is_some_and(|of| machine.channel_with_last_events(&of).is_ok());
+    let mut queue = QueueResults::default();
+    // A result is stored by a transaction, which a best-effort channel refuses.
+    queue.keeps_results = exists && !channel.admission().best_effort;
+    queue.last_seq = last_seq(channel);
+    Some(queue)
 }
 
 fn find(machine: &Machine, principal: &Principal, search: &ProxySearch) -> ProxiesFound {

@@ -87,6 +87,7 @@ fn limits_follow_the_shared_cases() {
         assert_eq!(limits(&case).time_left(age, stopping).is_zero(), expected.is_some(), "{case}");
     }
     assert_eq!(seconds(&shared()["queue"]["interruption_grace"]), Some(INTERRUPTION_GRACE));
+    assert_eq!(seconds(&shared()["queue"]["job_timeout"]), Some(JOB_TIMEOUT));
 }
 
 #[test]

@@ -18,7 +18,6 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.utils.module_loading import import_string
 
-from .._admin import Qos
 from .._client import Client
 from .._errors import AqueductError, seconds
 from .._events import NewEvent, encode
@@ -26,7 +25,7 @@ from .._nodes import log
 from . import _commit, _declared
 from ._interface import BaseTaskBackend, base, exceptions, signals, to_json
 from ._options import PROXY, Options
-from ._outbox import Outbox
+from ._outbox import Outbox, is_installed
 from ._record import Record
 from ._results import Results
 from .signals import task_enqueue_failed
@@ -39,16 +38,6 @@ OUTBOX_PAUSE = 0.25
 # Django makes a backend for each thread and each async request, so they share these two.
 _shared_client = cache(Client)
 _ensured: WeakKeyDictionary[Client, set[tuple[str, str | None]]] = WeakKeyDictionary()
-
-
-@cache
-def _warn_of_transaction(alias: str) -> None:
-    log.warning(
-        "a task was enqueued within a database transaction, so it may run before the commit, or "
-        "despite a rollback. Set ENQUEUE_ON_COMMIT in TASKS[%r]['OPTIONS']: True waits for the "
-        "commit, and False ends this warning",
-        alias,
-    )
 
 
 class AqueductBackend(BaseTaskBackend):
@@ -74,6 +63,10 @@ class AqueductBackend(BaseTaskBackend):
 
     @property
     def _outbox(self) -> Outbox | None:
+        """Without its app, the default outbox has no rows, and only a transaction needs it."""
+        return self._needed_outbox() if self._options["OUTBOX"] or is_installed() else None
+
+    def _needed_outbox(self) -> Outbox | None:
         database = self._options.outbox
         return Outbox(self, database) if database else None
 
@@ -104,10 +97,11 @@ class AqueductBackend(BaseTaskBackend):
         id = str(uuid.uuid4())
         record = Record(id, task.module_path, task.queue_name, int(task.priority), call)
         result = record.result(self.alias)
-        outbox = self._outbox
-        on_commit = self._options["ENQUEUE_ON_COMMIT"]
         databases = _commit.open_transactions()
-        if outbox or (databases and on_commit):
+        own = self._options.outbox
+        is_in_transaction = databases or (own and _commit.lacks_autocommit(connections[own]))
+        outbox = self._needed_outbox() if is_in_transaction or self._options["OUTBOX"] else None
+        if outbox or (databases and self._options["ENQUEUE_ON_COMMIT"] is not False):
             # Mistakes must raise now, while the transaction can still roll back.
             self._options.channel(record.queue)
             encode(NewEvent(call, **record.options()), None)
@@ -116,8 +110,6 @@ class AqueductBackend(BaseTaskBackend):
             else:
                 _commit.hold(record, self.client, databases, self._direct_send(record))
             return result
-        if databases and on_commit is None:
-            _warn_of_transaction(self.alias)
         _commit.send_within_test(self.client)
         self._publish(record)
         signals.task_enqueued.send(type(self), task_result=result)
@@ -156,7 +148,7 @@ class AqueductBackend(BaseTaskBackend):
         """Checks the settings, without a request to the cluster."""
         try:
             _ = self.client
-            _ = self._outbox
+            self._needed_outbox()
             self._middleware()
         except (ImproperlyConfigured, ImportError, OSError, TypeError, ValueError) as error:
             yield checks.Error(str(error), obj=APP, id="aqueduct.E001")
@@ -200,25 +192,37 @@ class AqueductBackend(BaseTaskBackend):
         listed = self._options["MIDDLEWARE"]
         return [import_string(entry) if isinstance(entry, str) else entry for entry in listed]
 
-    def _ensure(self, queue: str, update: bool) -> None:
-        """Creates what a queue needs. It uses a queue that differs, if it cannot change that."""
+    def _ensure(self, queue: str, *, update: bool, accept_losses: bool = False) -> None:
+        """Creates what a queue needs. With `update`, it raises unless given options take effect."""
         client = self.client
-        channel = self._options.channel(queue)
-        steps = [
-            partial(client.ensure_channel, channel),
-            partial(client.ensure_proxy, channel, PROXY, qos=self._options.qos(queue)),
-        ]
-        if self._options.results:
-            qos: Qos = {"keep_last": True, "keep_last_age": self._options["KEEP_RESULTS"]}
-            steps.append(partial(client.ensure_channel, self._options.results, qos=qos))
-        for step in steps:
+        options = self._options
+        channel = options.channel(queue)
+
+        def steps(only_given: bool) -> Iterator[partial[None]]:
+            yield partial(client.ensure_channel, channel)
+            qos = options.qos(queue, only_given=only_given)
+            yield partial(client.ensure_proxy, channel, PROXY, qos=qos, start="all")
+            if options.results:
+                qos = options.results_qos(only_given=only_given)
+                yield partial(client.ensure_channel, options.results, qos=qos)
+
+        for step, as_given in zip(steps(False), steps(True), strict=True):
             try:
-                step(update=update)
+                step(update=update, accept_losses=accept_losses)
             except AqueductError as error:
                 if error.code not in UNCHANGED or not self._has_proxy(channel):
                     raise
-                if update:
-                    log.warning("the queue %r is used as it is: %s", queue, error)
+                # Without any right on the results, the worker names the one that it needs.
+                if update and self._can_see(step.args[0]):
+                    as_given(update=True, accept_losses=accept_losses)
+                    log.warning("the queue %r keeps values that are no defaults: %s", queue, error)
+
+    def _can_see(self, channel: str) -> bool:
+        try:
+            self.client.ensure_channel(channel)
+        except AqueductError:
+            return False
+        return True
 
     def _has_proxy(self, channel: str) -> bool:
         try:
@@ -227,7 +231,9 @@ class AqueductBackend(BaseTaskBackend):
             return False
         return True
 
-    def _publish(self, record: Record, trace: Mapping[str, str] | None = None) -> None:
+    def _publish(
+        self, record: Record, trace: Mapping[str, str] | None = None, *, may_repeat: bool = False
+    ) -> None:
         channel = self._options.channel(record.queue)
         results = self._options.results
         # A channel without a proxy would not keep the task for the first worker.
@@ -240,7 +246,7 @@ class AqueductBackend(BaseTaskBackend):
         if results:
             # With this id, a second send does not put the first record in a later one's place.
             events.insert(0, (results, replace(record.event(), id=record.id)))
-        if self._options.outbox and not self.client._nodes.in_memory:
+        if may_repeat and not self.client._nodes.in_memory:
             # The cluster remembers a transaction's id for much longer than an event's.
             self.client.transact(events, id=record.id)
         elif results:

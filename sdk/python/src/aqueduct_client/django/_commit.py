@@ -50,6 +50,13 @@ def commits_unseen(database: Any) -> bool:
     return not (database.commit_on_exit if database.in_atomic_block else database.get_autocommit())
 
 
+def lacks_autocommit(database: Any) -> bool:
+    """Like `commits_unseen`, without opening a connection."""
+    if database.connection is None:
+        return not database.settings_dict["AUTOCOMMIT"]
+    return commits_unseen(database)
+
+
 class DirectSend:
     """The only send of a task after its commit. It reports a failure, and never raises."""
 

@@ -6,9 +6,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
-from django.db import DEFAULT_DB_ALIAS
+from django.db import DEFAULT_DB_ALIAS, connections
 
+from .._admin import plain_name, present
 from .._client import Client
+from .._rules import QUEUE_QOS
 
 PROXY = "workers"
 # A channel's name has at most 128 bytes, and `.dead` ends those of dead letters.
@@ -21,11 +23,11 @@ OPTIONS: dict[str, tuple[Any, tuple[type, ...], str]] = {
     "TIMEOUT": (20, (int, float), "a number of seconds"),
     "CLIENT": (None, (Client, type(None)), "a Client"),
     "PREFIX": ("tasks", (str,), "text"),
-    "MAX_ATTEMPTS": (3, (int,), "a whole number"),
+    "MAX_ATTEMPTS": (QUEUE_QOS["max_deliveries"], (int,), "a whole number"),
     "QOS": ({}, (Mapping,), "a dict with the properties of each queue"),
     "KEEP_RESULTS": ("1d", (str, type(None)), "a duration such as '7d', or None"),
     "ENQUEUE_ON_COMMIT": (None, (bool, type(None)), "True or False"),
-    "OUTBOX": (None, (bool, str, type(None)), "True, or a database's name in DATABASES"),
+    "OUTBOX": (None, (bool, str, type(None)), "True, False or a database's name in DATABASES"),
     "MIDDLEWARE": ((), (list, tuple), "a list of dotted paths"),
 }
 
@@ -35,6 +37,7 @@ class Options:
 
     def __init__(self, alias: str, queues: Sequence[str], given: Mapping[str, Any]) -> None:
         self._alias = alias
+        self._given = given
         for name, value in given.items():
             if name not in OPTIONS:
                 raise self._error(f"{name!r} is no option; there are {', '.join(OPTIONS)}")
@@ -45,17 +48,27 @@ class Options:
         if alias != "default" and "PREFIX" not in given:
             self._values["PREFIX"] = f"tasks-{alias}"
         self.results = f"{self['PREFIX']}._results" if self["KEEP_RESULTS"] else None
-        self.outbox: str | None = (
-            DEFAULT_DB_ALIAS if self["OUTBOX"] is True else self["OUTBOX"] or None
-        )
-        if self.outbox and self["ENQUEUE_ON_COMMIT"] is False:
+        if self["OUTBOX"] and self["ENQUEUE_ON_COMMIT"] is False:
             raise self._error("OUTBOX sends a task after the commit, so remove ENQUEUE_ON_COMMIT")
+        self.outbox = self._database_of_outbox()
         for queue in queues:
             self.channel(queue)
         for queue, qos in self["QOS"].items():
             if not isinstance(qos, Mapping) or (queues and queue not in queues):
                 example = "{'default': {'rate_limit': 10}}"
                 raise self._error(f"QOS has {queue!r}, but takes names from QUEUES: {example}")
+        try:
+            for qos in (self.results_qos(), *self["QOS"].values()):
+                present(qos)
+        except ValueError as error:
+            raise self._error(str(error)) from None
+
+    def _database_of_outbox(self) -> str | None:
+        given: bool | str | None = self["OUTBOX"]
+        if given is None:
+            engine = connections.settings[DEFAULT_DB_ALIAS]["ENGINE"]
+            given = self["ENQUEUE_ON_COMMIT"] is not False and engine != "django.db.backends.dummy"
+        return DEFAULT_DB_ALIAS if given is True else given or None
 
     def __getitem__(self, name: str) -> Any:
         return self._values[name]
@@ -70,10 +83,19 @@ class Options:
             )
         return name
 
-    def qos(self, queue: str) -> dict[str, Any]:
+    def qos(self, queue: str, *, only_given: bool = False) -> dict[str, Any]:
         """The properties of a queue's proxy."""
         own = self["QOS"].get(queue, {})
-        return {"order_policy": "priority", "max_deliveries": self["MAX_ATTEMPTS"], **own}
+        qos = {} if only_given else {**QUEUE_QOS, "order_policy": "priority"}
+        if "MAX_ATTEMPTS" in self._given:
+            qos["max_deliveries"] = self["MAX_ATTEMPTS"]
+        names = {plain_name(name): name for name in qos}
+        return qos | {names.get(plain_name(name), name): value for name, value in own.items()}
+
+    def results_qos(self, *, only_given: bool = False) -> dict[str, Any]:
+        """The properties of the channel of results."""
+        has_age = not only_given or "KEEP_RESULTS" in self._given
+        return {"keep_last": True, "keep_last_age": self["KEEP_RESULTS"] if has_age else None}
 
     def _error(self, message: str) -> ImproperlyConfigured:
         return ImproperlyConfigured(f"TASKS[{self._alias!r}]: {message}")

@@ -41,6 +41,11 @@ BATCH = 100
 _paused_until: WeakKeyDictionary[Client, float] = WeakKeyDictionary()
 
 
+def is_installed() -> bool:
+    """Whether the project has the outbox's table."""
+    return apps.is_installed(APP)
+
+
 def _record(row: OutboxTask) -> Record:
     return Record(row.task_id, row.path, row.queue, row.priority, json.loads(row.call))
 
@@ -50,9 +55,11 @@ class Outbox:
 
     def __init__(self, backend: AqueductBackend, database: str) -> None:
         prefix = f"TASKS[{backend.alias!r}]: OUTBOX"
-        if not apps.is_installed(APP):
+        if not is_installed():
             advice = f"add {APP!r} to INSTALLED_APPS, and run `manage.py migrate`"
-            raise ImproperlyConfigured(f"{prefix} needs a table: {advice}")
+            raise ImproperlyConfigured(
+                f"{prefix} keeps the tasks of transactions in a table: {advice}"
+            )
         if database not in connections:
             raise ImproperlyConfigured(f"{prefix} names {database!r}, which is not in DATABASES")
         self.database = database
@@ -160,9 +167,12 @@ class Outbox:
             record = _record(row)
             # The row may have outlived a send, and a channel remembers an id only for minutes.
             if not (is_repeat and backend._results.is_known(record)):
-                backend._publish(record, json.loads(row.trace) if is_repeat else None)
+                trace = json.loads(row.trace) if is_repeat else None
+                backend._publish(record, trace, may_repeat=True)
         except Exception as error:  # noqa: BLE001 (it is logged, and must not block other rows)
-            return self._put_off(row, error)
+            # Only this task has its id, so a conflict means that an earlier send is stored.
+            if not (isinstance(error, AqueductError) and error.code == "id_conflict"):
+                return self._put_off(row, error)
         _paused_until.pop(backend.client, None)
         if self._delete(row):
             result = record.result(backend.alias)

@@ -4,17 +4,13 @@ from collections.abc import Mapping
 from typing import Any, cast
 from urllib.parse import urlencode
 
+from .._admin import plain_name
 from .._client import Client
 from .._errors import AqueductError
 from .._memory import Memory
 from .._runtime import complete
 from .._session import Request, proxy_route
 from ._options import PROXY
-
-
-def _plain(name: str) -> str:
-    """A property's name in a form that is the same for `order_policy` and `OrderPolicy`."""
-    return name.replace("_", "").lower()
 
 
 class Queue:
@@ -28,13 +24,13 @@ class Queue:
 
     def properties_besides(self, qos: Mapping[str, Any]) -> dict[str, Any]:
         """The properties that were set at the proxy, have an effect, and are not among these."""
-        given = {_plain(name) for name, value in qos.items() if value is not None}
-        given.add(_plain("rate_limit_period"))  # it is set and removed with `rate_limit`
+        given = {plain_name(name) for name, value in qos.items() if value is not None}
+        given.add(plain_name("rate_limit_period"))  # it is set and removed with `rate_limit`
         return {
             of["property"]: of["own"]
             for of in self._get(self._proxy_path, "properties")["properties"]
-            if of.get("own") not in (None, of.get("inherited"))
-            and _plain(of["property"]) not in given
+            if of["own"] not in (None, of.get("inherited"))
+            and plain_name(of["property"]) not in given
         }
 
     def failures(self, seq: int) -> int | None:

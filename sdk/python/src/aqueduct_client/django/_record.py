@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 import traceback
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field, fields
 from datetime import datetime, timezone
 from typing import Any
@@ -23,10 +22,8 @@ ATTEMPTS_KEPT = 10
 TRACEBACK_MAX = 8000
 BRIEF_TRACEBACK_MAX = 80
 # A full channel still takes a record that does not grow. So until its end, a record has at least
-# this size besides its call, which leaves room for the times, a worker and a small value.
+# this size besides its call, which leaves room for the times, a worker and an error.
 RESERVED_BYTES = 600
-# A larger value is stored only once, as the job's result.
-COPIED_VALUE_MAX = 16 << 10
 UNIX_TIME_MAX = 253_402_300_799
 
 
@@ -53,7 +50,7 @@ def _is_call(data: object) -> bool:
 
 
 class NotStored:
-    """Stands for the value of a task that has succeeded while there was no room for it."""
+    """Stands for the value of a task that has succeeded, and has no stored result."""
 
 
 class Result(base.TaskResult):  # type: ignore[type-arg]  # Django's own class is not generic
@@ -66,8 +63,8 @@ class Result(base.TaskResult):  # type: ignore[type-arg]  # Django's own class i
         value = super().return_value
         if value is NotStored:
             raise ValueError(
-                "The task has succeeded, but its value was not stored, because the channel of "
-                "results was full. Shorten KEEP_RESULTS, or raise the limits of that channel."
+                "The task has succeeded, but its value is not stored: it has expired, or the "
+                "task ran in a worker without KEEP_RESULTS."
             )
         return value
 
@@ -92,7 +89,7 @@ class Record:
     seq: int | None = None
     """The sequence of the task's event. A record of `enqueue`, or of release 0.4.0, has none."""
     returned: list[Any] = field(default_factory=list)
-    """A copy of the task's value, if there is one. It counts once the job is acknowledged."""
+    """A worker of release 0.6.0 has a copy of the task's value here."""
 
     @classmethod
     def of_delivery(cls, delivery: Delivery, queue: str) -> Record:
@@ -146,12 +143,6 @@ class Record:
         self.started_at = self.started_at or self.last_attempted_at
         self.attempts += 1
         self.workers = [*self.workers, worker][-min(self.attempts, ATTEMPTS_KEPT) :]
-
-    def keep(self, value: object) -> None:
-        """Adds a copy of the task's value, unless that is large or no JSON."""
-        with suppress(TypeError, ValueError):
-            if len(_json.dumps(value).encode()) <= COPIED_VALUE_MAX:
-                self.returned = [value]
 
     def snooze(self) -> None:
         self.status = "READY"

@@ -86,11 +86,11 @@ class Worker:
         self._stop = _Stop(max_tasks)
         self._id = f"{socket.gethostname()}:{os.getpid()}"
 
-    def work(self, queues: Sequence[str], **options: Any) -> None:
+    def work(self, queues: Sequence[str], accept_losses: bool, **options: Any) -> None:
         """Serves earlier queues first, with the options of `Client.work_many`."""
         _declared.discover()
         for queue in queues:
-            self._backend._ensure(queue, update=True)
+            self._backend._ensure(queue, update=True, accept_losses=accept_losses)
             self._warn_of_other_properties(queue)
         _commit.send_within_test(self._client)
         # Checks and imports may have taken connections, which this thread would never give back.
@@ -109,7 +109,7 @@ class Worker:
                     relay.wait_for_first_pass(self._stop.is_set)
             self._client.work_many(
                 sources,
-                middleware=[self._keep_value, _like_a_request, *self._backend._middleware()],
+                middleware=[self._note_return, _like_a_request, *self._backend._middleware()],
                 results=self._options.results,
                 **options,
             )
@@ -127,8 +127,8 @@ class Worker:
                 *(name, property, value, queue.channel, PROXY, property),
             )
 
-    def _keep_value(self, delivery: Delivery, call_next: Callable[[Delivery], object]) -> object:
-        """Copies the value into the record, whose subject has a place even in a full channel."""
+    def _note_return(self, delivery: Delivery, call_next: Callable[[Delivery], object]) -> object:
+        """Stores the record of a task that has returned, once its middleware has done so too."""
         try:
             value = call_next(delivery)
         finally:
@@ -136,7 +136,6 @@ class Worker:
         if record := _succeeded.get():
             # Only the acknowledgement makes the task SUCCESSFUL. It does not wait for a record.
             record.status = "RUNNING"
-            record.keep(value)
             self._store(record, delivery)
         return value
 

@@ -24,8 +24,7 @@ def _with_client(entry: dict[str, Any], client: MemoryClient) -> dict[str, Any]:
     }
     options = {**options, "CLIENT": client, "QOS": qos}
     # No send fails in memory, and a test may have no database.
-    if options.pop("OUTBOX", None):
-        options["ENQUEUE_ON_COMMIT"] = True
+    options["OUTBOX"] = False
     return {**entry, "OPTIONS": options}
 
 

@@ -40,9 +40,12 @@ class Command(BaseCommand):
         add("queues", nargs="*", help="Earlier queues are served first. Default: all of QUEUES.")
         add("--backend", default="default", help="The backend's name in TASKS.")
         add("--concurrency", type=int, default=1, help="How many tasks run at once. Default: 1.")
-        add("--job-timeout", type=float, metavar="SECONDS", help="An attempt's time limit.")
+        limit = "An attempt's time limit, which inf lifts. Default: 1800."
+        add("--job-timeout", type=float, metavar="SECONDS", help=limit)
         add("--max-tasks", type=int, metavar="COUNT", help="Ends after so many attempts.")
         add("--until-empty", action="store_true", help="Ends when the queues have no task left.")
+        consent = "Applies changed options although they delete tasks or results."
+        add("--accept-losses", action="store_true", help=consent)
 
     def handle(self, *args: Any, **options: Any) -> None:
         alias = options["backend"]
@@ -66,6 +69,12 @@ class Command(BaseCommand):
         is_shown = options["verbosity"] and not backend.client._nodes.in_memory
         try:
             with _showing_tasks() if is_shown else nullcontext():
-                Worker(backend, options["max_tasks"]).work(queues, **passed)
-        except (AqueductError, ImproperlyConfigured) as error:
+                Worker(backend, options["max_tasks"]).work(
+                    queues, options["accept_losses"], **passed
+                )
+        except AqueductError as error:
+            needs_consent = (error.code, error.status) == ("not_allowed", 409)
+            advice = f"{error.message}; to go on, start one worker with --accept-losses"
+            raise CommandError(advice if needs_consent else str(error)) from error
+        except ImproperlyConfigured as error:
             raise CommandError(str(error)) from error
