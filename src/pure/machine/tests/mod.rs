@@ -39,6 +39,7 @@ mod scripts;
 mod spent_jobs;
 mod stack_traces;
 mod stored;
+mod stored_level_19;
 pub mod subjects;
 mod system;
 mod time;
