@@ -393,7 +393,7 @@ fn a_proxy_says_why_it_is_idle_or_behind() {
 
 #[test]
 fn the_summary_is_about_the_event_and_the_channel() {
-    let table: [(Edit, Option<Seq>, &str); 7] = [
+    let table: [(Edit, Option<Seq>, &str); 8] = [
         (|_| (), Some(SEQ), "Event 7 of channel 'c' was accepted at 1970-01-01T00:00:40Z."),
         (|f| f.channel.slot = None, Some(SEQ), "Channel 'c' no longer retains event 7."),
         (|f| f.channel.slot = None, Some(10), "has no event 10 yet; its next event is 10."),
