@@ -208,6 +208,6 @@ fn a_spent_job_whose_subject_is_cancelled_stays_spent_through_a_restart() {
     settle(&mut world, PROXY, range(1, 12), Outcome::DeadLettered);
     let before = counts(&mut world);
     assert!(world.proxy().spent().contains(12));
-    cancel_pending(&mut world, "12");
+    world.apply(cancel_pending("12")).unwrap();
     assert_eq!(counts(&mut world), before);
 }
