@@ -19,7 +19,10 @@ pub struct Review<'a> {
 
 impl Review<'_> {
     /// Carries an action out, unless this is a dry run.
-    pub async fn run<T: Send>(self, mut action: Action<'_, T>) -> Result<Option<T>, Failure> {
+    pub async fn run<T: Send + 'static>(
+        self,
+        mut action: Action<'_, T>,
+    ) -> Result<Option<T>, Failure> {
         if !self.allows(&action.preview).await? {
             return Ok(None);
         }

@@ -55,7 +55,10 @@ pub struct Outlook {
 }
 
 /// Answers with an action's forecast, and with its result unless this is a dry run.
-pub async fn answer<T: Serialize + Send>(action: Action<'_, Answer<T>>, is_dry_run: bool) -> Reply {
+pub async fn answer<T: Serialize + Send + 'static>(
+    action: Action<'_, Answer<T>>,
+    is_dry_run: bool,
+) -> Reply {
     let (outlook, result) = Outlook::of(action);
     if is_dry_run { outlook.dry_run() } else { ok(&outlook.added_to(result.await?)) }
 }
