@@ -7,8 +7,8 @@ use super::Need;
 use super::need::dead_letter_route;
 use crate::core::machine::Machine;
 use crate::types::{
-    Code, MemberCluster, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User, UserRole,
-    advice, limits,
+    ChannelSet, Code, MemberCluster, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User,
+    UserRole, advice, limits,
 };
 use crate::wire::admin::AdminServiceRequest;
 
@@ -313,14 +313,20 @@ fn origin(channel: &Name) -> Name {
 }
 
 fn member_meets(member: &MemberCluster, need: Need) -> bool {
+    // As for a user, `shop.*` does not grant the dead letters of `shop`.
+    let covers = |granted: &ChannelSet, channel: &Name| {
+        let mut rights = Rights::default();
+        rights.consume = granted.clone();
+        granted.has(channel) && rights.allow(Right::Consume, channel)
+    };
     match need {
         Need::Nothing | Need::Report => true,
         Need::Data(right, channel) | Need::Bridge(right, channel) => match right {
-            Right::Publish | Right::Append => member.publish.has(channel),
-            Right::Consume | Right::Read => member.consume.has(channel),
+            Right::Publish | Right::Append => covers(&member.publish, channel),
+            Right::Consume | Right::Read => covers(&member.consume, channel),
             _ => false,
         },
-        Need::Consume(channel, _) => member.consume.has(channel),
+        Need::Consume(channel, _) => covers(&member.consume, channel),
         Need::Proxy(_)
         | Need::AnyUser
         | Need::Read(_)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::*;
-use crate::types::{BridgeSpec, Code, Name, Rights, TokenDigest, User};
+use crate::types::{BridgeSpec, Code, MemberCluster, Name, Rights, TokenDigest, User};
 use crate::wire::admin::{AdminServiceRequest as Request, Target};
 
 fn name(text: &str) -> Name {
@@ -128,4 +128,26 @@ fn a_record_that_is_too_large_keeps_its_user_and_its_short_values() {
     assert_eq!(data["new"], serde_json::json!({ "filter": "(too long)", "suspended": true }));
     assert_eq!(data["user"], "ann");
     assert_eq!(data["truncated"], true);
+}
+
+#[test]
+fn a_member_gets_no_dead_letters_of_a_channel_that_it_was_not_given() {
+    for (granted, channel, may) in [
+        ("shop.*", "shop.dead", false),
+        ("shop", "shop.dead", false),
+        ("shop.*", "shop.eu.dead", true),
+        ("shop.dead", "shop.dead", true),
+        ("*", "shop.dead", true),
+    ] {
+        let member = MemberCluster {
+            name: name("eu"),
+            token: token("eu"),
+            cluster: None,
+            publish: Default::default(),
+            consume: granted.parse().unwrap(),
+        };
+        let (channel, proxy) = (name(channel), name("reader"));
+        let meets = Principal::Cluster(Arc::new(member)).meets(Need::Consume(&channel, &proxy));
+        assert_eq!(meets, may, "{granted} {channel}");
+    }
 }
