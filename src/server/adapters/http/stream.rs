@@ -263,8 +263,15 @@ impl Feed {
         if let Some(SeqRange { first, last }) = self.stale {
             let gap = json!({ "first": first, "last": last, "stale_id": true });
             text.message(Some("gap"), self.id(), &gap);
+            // The end was a position among the events that are gone, and may never be reached.
+            if self.until.is_some() {
+                text.message(Some("end"), None, &json!({}));
+                self.left = 0;
+            }
         }
-        self.keep_alive(&mut text);
+        if self.stale.is_none() {
+            self.keep_alive(&mut text);
+        }
         while sender.send_timeout(text.into_bytes(), STALL_MAX).await.is_ok() && self.left > 0 {
             text = Text::default();
             let is_at_end = self.receive(&mut text).await?;

@@ -265,6 +265,12 @@ async fn a_stream_that_resumes_after_a_restore_gets_a_gap_only_if_it_saw_what_wa
     let mut ahead = Stream::open(&http.header("last-event-id", &stream.id), "from=5").await;
     let gap = json!({"first": 3, "last": 5, "stale_id": true});
     assert_eq!(ahead.next().await, Some(("gap".into(), gap)));
+    let mut bounded = Stream::open(&http.header("last-event-id", &stream.id), "until=seq:9").await;
+    assert_eq!(bounded.next().await.unwrap().0, "gap");
+    assert_eq!(
+        (bounded.next().await, bounded.next().await),
+        (Some(("end".into(), json!({}))), None)
+    );
     // The gap's own id is not stale.
     let mut again = Stream::open(&http.header("last-event-id", &ahead.id), "from=5").await;
     assert_eq!((ahead.seqs(1).await, again.seqs(1).await), (vec![3], vec![3]));

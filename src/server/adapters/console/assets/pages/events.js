@@ -53,7 +53,9 @@ function remarks({ filterError, unreadable, lost, gap }) {
     gap &&
       note(
         "warn",
-        `Events ${gap.first} to ${gap.last} were no longer retained when the tail reached them.`,
+        gap.stale_id
+          ? `The cluster was restored or the channel made again, so the sequences from ${gap.first} on are used again.`
+          : `Events ${gap.first} to ${gap.last} were no longer retained when the tail reached them.`,
       ),
   ];
 }
