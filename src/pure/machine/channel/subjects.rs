@@ -105,9 +105,9 @@ impl Channel {
             && self.slots.subjects.order.get(seq).and_then(Record::subject).is_some()
     }
 
-    /// Whether a new event makes the next of its subject a duplicate. Without a proxy, none is pending.
+    /// Whether a new event makes the next of its subject a duplicate.
     pub fn deduplicates_subjects(&self) -> bool {
-        self.keeps_first() && !self.proxies.is_empty()
+        self.keeps_first() && (!self.proxies.is_empty() || self.holds_unclaimed())
     }
 
     /// The kept last event of a subject.
@@ -163,7 +163,11 @@ impl Channel {
             return None;
         }
         let seq = self.slots.subjects.latest(SubjectKey::read(event)?)?;
-        let slot = self.slot(seq).filter(|slot| slot.waiting > 0 && !self.is_cancelled(seq))?;
+        let slot = self.slot(seq).filter(|_| !self.is_cancelled(seq))?;
+        if slot.waiting == 0 {
+            // Without a proxy, it waits for the first one.
+            return Some(seq).filter(|_| seq >= self.held_from() && !slot.is_erased());
+        }
         let kind = self.type_of(&slot);
         // What a proxy with a filter has settled, it may never have selected. A bridge only forwards events.
         let will_not_run_it = |proxy: &Arc<Proxy>| {

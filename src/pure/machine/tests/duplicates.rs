@@ -165,3 +165,16 @@ fn a_proxy_that_filters_the_event_out_does_not_free_its_subject() {
     assert!(!world.machine.is_pending(PROXY, 1));
     assert_eq!(place(&mut world, event("s", 0)), Ok((1, true)));
 }
+
+#[test]
+fn an_event_that_waits_for_the_first_proxy_holds_its_subject() {
+    for (settings, again) in [
+        (&[KEEP_FIRST][..], (1, true)),
+        (&[KEEP_FIRST, (QosKey::HISTORY_EVENTS, 5)][..], (2, false)),
+    ] {
+        let mut world = at_level_19(settings);
+        world.apply(Command::DeleteProxy { proxy: PROXY }).unwrap();
+        assert_eq!(place(&mut world, event("s", 0)), Ok((1, false)));
+        assert_eq!(place(&mut world, event("s", 0)), Ok(again));
+    }
+}
