@@ -2,7 +2,8 @@
 //!
 //! - `superseded-by-newer`: a job that a proxy selects is acknowledged or dead-lettered there, unless it
 //!   is skipped for a reason. Under `keep_latest`, that proxy selects a newer event of its subject. Under
-//!   `replace`, it was delayed and has a newer one. Or its subject was cancelled.
+//!   `replace`, it was delayed and has a newer one. Under `keep_first`, another proxy was done with it, and
+//!   this one selects a newer one. Or its subject was cancelled.
 //! - `last-agrees`: both ends of a bridge have the same last event of a subject.
 
 use std::collections::BTreeSet;
@@ -28,6 +29,8 @@ pub struct Job {
     subject: String,
     is_delayed: bool,
     is_last: bool,
+    /// Whether some proxy has acknowledged it, or made it a dead letter.
+    is_done_somewhere: bool,
 }
 
 impl UniqueJobs {
@@ -78,6 +81,13 @@ impl UniqueJobs {
                 subject: event.header.name,
                 is_delayed: event.start_ms > 0,
                 is_last: channel.is_last_of_subject(seq),
+                is_done_somewhere: machine.proxies(self.channel).any(|proxy| {
+                    let outcome = machine.recorded_outcome(proxy, seq);
+                    matches!(
+                        outcome,
+                        RecordedOutcome::Known(Outcome::Acked | Outcome::DeadLettered)
+                    )
+                }),
             });
         }
         Ok((machine, jobs))
@@ -149,6 +159,11 @@ fn reason_to_skip(
         SubjectMode::KeepLatest if newer().any(|new| selects(proxy, &new.kind)) => {
             Some("unique_superseded")
         }
+        SubjectMode::KeepFirst
+            if job.is_done_somewhere && newer().any(|new| selects(proxy, &new.kind)) =>
+        {
+            Some("unique_superseded")
+        }
         SubjectMode::Replace if job.is_delayed && newer().next().is_some() => {
             Some("unique_replaced")
         }
@@ -174,5 +189,6 @@ mod tests {
         assert_eq!(reason(SubjectMode::KeepLatest, TYPED, 0), None);
         assert_eq!(reason(SubjectMode::KeepLatest, ALL, 1), None);
         assert_eq!(reason(SubjectMode::Replace, ALL, 0), None);
+        assert_eq!(reason(SubjectMode::KeepFirst, ALL, 0), None, "no proxy is done with it");
     }
 }
