@@ -45,7 +45,7 @@ async fn a_stop_lets_the_running_job_finish_and_begins_no_other() {
     until_it_says("has 25 s to end").await;
     std::fs::write(&go_on, "").unwrap();
     assert!(timeout(SOON, sub.wait()).await.unwrap().unwrap().success());
-    let proxy = cluster.one(&["proxy", "show", "default", "w"]).await;
+    let proxy = cluster.lines(&["proxy", "show", "default", "w"]).await.remove(0);
     assert_eq!([&proxy["acked"], &proxy["pending"]], [1, 1]);
 }
 

@@ -309,6 +309,9 @@ async fn a_pipe_is_refused_or_acknowledges_only_what_was_read() {
         assert_eq!(line, "job\n");
         drop(stdout);
         assert_says(&ended(child).await, 1, "cannot write to stdout");
-        assert_eq!(cluster.one(&["proxy", "show", "default", "worker"]).await["pending"], pending);
+        assert_eq!(
+            cluster.lines(&["proxy", "show", "default", "worker"]).await.remove(0)["pending"],
+            pending
+        );
     }
 }

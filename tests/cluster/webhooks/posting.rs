@@ -182,7 +182,7 @@ async fn the_proxy_of_a_webhook_refuses_other_consumers_unless_it_is_suspended()
     cluster.lines(&["pub", "default", "parcel"]).await;
     assert!(cluster.lines(&pull).await.is_empty());
     let resume = async {
-        while cluster.one(&["proxy", "show", "default", "hook"]).await["webhook"]["other_consumers"]
+        while cluster.lines(&["proxy", "show", "default", "hook"]).await.remove(0)["webhook"]["other_consumers"]
             != 1
         {}
         cluster.lines(&["proxy", "resume", "default", "hook"]).await;
