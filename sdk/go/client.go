@@ -122,8 +122,7 @@ func NewClient(config Config) (*Client, error) {
 func schemeOf(address string, hasToken, hasTLS bool) string {
 	isLocal := false
 	if u, err := url.Parse("//" + address); err == nil {
-		ip := net.ParseIP(u.Hostname())
-		isLocal = ip.IsLoopback() || ip.IsUnspecified() || strings.HasSuffix("."+strings.TrimSuffix(u.Hostname(), "."), ".localhost")
+		isLocal = net.ParseIP(u.Hostname()).IsLoopback() || strings.EqualFold(u.Hostname(), "localhost")
 	}
 	if hasTLS || hasToken && !isLocal {
 		return "https://"

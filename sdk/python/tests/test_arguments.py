@@ -35,7 +35,7 @@ def test_none_means_absent(cluster: Cluster, channel: str) -> None:
 
 def test_a_number_is_an_id(client: Client, channel: str) -> None:
     assert client.publish(channel, 1, id=17, key=5).id == 17
-    assert client.publish(channel, 1, id="17").duplicate
+    assert client.publish(channel, 1, id="17", key="5").duplicate
 
 
 @pytest.mark.parametrize(

@@ -587,8 +587,8 @@ def test_a_task_finishes_although_its_quota_is_full(
     finally:
         cluster._http.delete(url).raise_for_status()
     assert [echo.get_result(result.id).return_value for result in results] == [0, 1, 2, 3, 4]
-    # A refused record is not sent again, except in its brief form.
-    assert 2 * 5 < sum(path.endswith("._results/events") for path in paths) <= 3 * 5
+    # A refused record is not sent again.
+    assert sum(path.endswith("._results/events") for path in paths) == 2 * 5
 
 
 @pytest.mark.parametrize("concurrency", [pytest.param(1, marks=pytest.mark.slow), 4])

@@ -224,14 +224,25 @@ def test_a_duplicate_of_another_job_is_logged_and_one_within_a_job_fails_it(
     client.publish_batch(channel, map(NewEvent, range(3)))
 
     async def handle(delivery: Delivery) -> None:
-        delivery.publish(out, delivery.data, id="same")
+        delivery.publish(out, 0, id="same")
         if delivery.data == 2:
             delivery.publish(out, -2, id="same")
 
     client.work(channel, "p", handle, concurrency=3, until_empty=True)
-    assert stored(cluster, out) in ([0], [1])
+    assert stored(cluster, out) == [0]
     assert f"'same' to '{out}', where it is left out as a duplicate of event 1" in caplog.text
     assert stored(cluster, f"{channel}.dead") == [2]
+
+
+def test_a_follow_up_with_the_id_of_another_event_fails_its_attempt(
+    cluster: Cluster, client: Client, channel: str, out: str
+) -> None:
+    client.ensure_channel(out, qos={"dedup_window": "2m"}, update=True)
+    client.ensure_proxy(channel, "p", qos={"max_deliveries": 1}, update=True)
+    client.publish(out, "placed", id="17")
+    client.publish(channel, "paid")
+    client.work(channel, "p", lambda job: job.publish(out, job.data, id="17"), until_empty=True)
+    assert (stored(cluster, out), stored(cluster, f"{channel}.dead")) == (["placed"], ["paid"])
 
 
 def test_two_users_with_one_transaction_id_both_publish(

@@ -8,7 +8,7 @@ import { Authority } from "./authority.js";
 import { Pool } from "./pool.js";
 
 /** The hosts of this machine, as `URL` writes them. */
-const LOCAL = /^(127(\.\d+){3}|0\.0\.0\.0|\[::1?\]|(.+\.)?localhost\.?)$/;
+const LOOPBACK = /^(127(\.\d+){3}|\[::1\]|localhost)$/;
 
 /** By origin and CA. All clients share them, so a client that is dropped leaves nothing behind. */
 const sharedPools = new Map<string, Pool>();
@@ -58,7 +58,7 @@ export function addresses(urls: string | readonly string[], token = "", ca?: str
     const full = text.includes("://") ? text : `${authority ? "https" : "http"}://${text}`;
     let url = /^https?:/i.test(full) && URL.canParse(full) ? new URL(full) : undefined;
     // Credentials cross a network in clear only after `http://`.
-    if (url && full !== text && (token.trim() || url.username || url.password) && !LOCAL.test(url.hostname))
+    if (url && full !== text && (token.trim() || url.username || url.password) && !LOOPBACK.test(url.hostname))
       url = new URL(`https://${text}`);
     // These are what remains of a password that was not percent-encoded.
     if (!url || url.search || url.hash || url.pathname.includes("@")) {

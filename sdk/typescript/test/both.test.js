@@ -225,7 +225,8 @@ testBoth(
       channel,
       ["mail.a", "mail.b", "mailer", "shop::mail.c"].map((type) => ({ data: 1, type, id: type })),
     );
-    assert.deepEqual(await client.publish(channel, 2, { id: "mail.b" }), { id: "mail.b", seq: 2, duplicate: true });
+    const repeat = await client.publish(channel, 1, { id: "mail.b", type: "mail.b" });
+    assert.deepEqual(repeat, { id: "mail.b", seq: 2, duplicate: true });
     await assert.rejects(
       client.transact([
         { channel, data: 1, type: "mail.d" },

@@ -38,8 +38,15 @@ test("advance ends a back-off that doubles up to its limit", async () => {
   }
 });
 
-test("a job that fails for ever ends the worker with its reason", async () => {
+test("a job has 25 attempts by default", async () => {
   const client = await withProxy();
+  await client.publish("default", 1);
+  await client.work("default", "p", fail, { untilEmpty: true });
+  assert.match(client.deadLetters("default")[0].reason, /^max deliveries \(25\)/);
+});
+
+test("a job that fails for ever ends the worker with its reason", async () => {
+  const client = await withProxy({ order_by_key: true });
   await client.publish("default", 1);
   await assert.rejects(client.work("default", "p", fail, { untilEmpty: true }), /over 100 times \(Error: down\)/);
 });

@@ -200,7 +200,7 @@ test("a duplicate of another job is logged, and one within a job fails it", asyn
   const { client, channel, out, logged } = await setUpJobs(3, { dedup_window: "2m" });
   await client.ensureProxy(channel, "p", { qos: { max_deliveries: 1 }, update: true });
   const handle = (job) => {
-    job.publish(out, job.data, { id: "same" });
+    job.publish(out, 0, { id: "same" });
     if (job.data === 2) job.publish(out, -2, { id: "same" });
   };
   await client.work(channel, "p", handle, { concurrency: 3, untilEmpty: true });

@@ -14,7 +14,7 @@ class Address:
 
     def __init__(self, url: str, token: str | None, has_ca: bool, http_proxy: str | None) -> None:
         parts = _split(url, "https" if has_ca else "http")
-        if parts and (_basic(parts) or _bearer(token)) and not _is_local(parts.hostname or ""):
+        if parts and (_basic(parts) or _bearer(token)) and not _is_loopback(parts.hostname or ""):
             parts = _split(url, "https")  # credentials travel in clear only after `http://`
         if parts is None:
             # The text is not shown, because any part of it may be a password.
@@ -92,15 +92,16 @@ def _bearer(token: str | None) -> str | None:
     return f"Bearer {token}" if token else None
 
 
-def _is_local(host: str) -> bool:
+def _is_loopback(host: str) -> bool:
     try:
-        return ipaddress.ip_address(host).is_loopback or host in ("0.0.0.0", "::")
+        return ipaddress.ip_address(host).is_loopback
     except ValueError:
-        return f".{host.rstrip('.')}".endswith(".localhost")
+        return host == "localhost"
 
 
 def _proxy_of_environment(scheme: str, host: str, authority: str) -> str | None:
-    if _is_local(host):
+    is_local = host in ("0.0.0.0", "::") or f".{host.rstrip('.')}".endswith(".localhost")
+    if is_local or _is_loopback(host):
         return None
     proxies = urllib.request.getproxies()
     proxy = proxies.get(scheme) or proxies.get("all")
