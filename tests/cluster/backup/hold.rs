@@ -78,6 +78,8 @@ async fn only_root_is_accepted_until_the_release_and_a_user_that_waits_then_gets
     let mut cluster = secured_cluster(1, "").await;
     let former = cluster.add_user("former", &["--consume", "default"]).await;
     let shop = cluster.add_user("shop", &["--publish", "default"]).await;
+    let watcher = cluster.add_user("watcher", &["--role", "monitor"]).await;
+    let member = cluster.lines(&["clusters", "add", "eu"]).await.remove(0);
     let file = back_up(&cluster).await;
     restore_held(&mut cluster, &file, &[]).await;
     let token_file = cluster.path("shop.held").display().to_string();
@@ -93,11 +95,20 @@ async fn only_root_is_accepted_until_the_release_and_a_user_that_waits_then_gets
         assert!(!refused.status.success() && both(&refused).contains(HELD), "{}", both(&refused));
     }
 
+    let token = member["token"].as_str().expect("a token");
+    let mut asking = cluster.command_as(token, &["whoami", "--timeout", "1"]);
+    let refused = both(&asking.output().await.expect("run the program"));
+    assert!(refused.contains(HELD), "{refused}");
+    let monitor = http(&cluster).token(&watcher);
+    monitor.get("/v1/status").await.json(503);
+    let page = monitor.get("/metrics").await.body;
+    assert!(String::from_utf8_lossy(&page).contains("\naqueduct_cluster_held 1\n"));
+
     let words = ["pub", "default", "late", "--token-file", &token_file, "--timeout", "60"];
     let waiting = cluster.spawn(&words);
     cluster.lines(&["user", "rm", "former", "--yes"]).await;
     let released = cluster.lines(&["cluster", "release", "--yes"]).await.remove(0);
-    assert_eq!(released["users"], json!(["shop"]));
+    assert_eq!(released["users"], json!(["shop", "watcher"]));
     finish(waiting).await;
     list(&cluster).await.json(401);
 }
