@@ -51,11 +51,11 @@ fn name(text: &str) -> Result<Name, Failure> {
 }
 
 fn consumer_options() -> Result<SubscribeOptions, Failure> {
-    let mut qos = Qos::default();
-    if let Ok(order) = QosKey::ORDER_POLICY.parse_value("priority") {
-        qos.apply(&[(QosKey::ORDER_POLICY, order)]);
-    }
-    qos.apply(&[(QosKey::MAX_DELIVERIES, Some(TRIES.into()))]);
+    // Without a pause, the alert that fails has had all its attempts before the others are done.
+    let mut qos =
+        Qos::from([(QosKey::MAX_DELIVERIES, TRIES.into()), (QosKey::REDELIVERY_DELAY_MAX, 0)]);
+    let by_priority = QosKey::ORDER_POLICY.parse_value("priority").unwrap_or(None);
+    qos.set(QosKey::ORDER_POLICY, by_priority);
     Ok(SubscribeOptions { qos, from: Start::All, ..SubscribeOptions::durable(name(CONSUMER)?) })
 }
 
