@@ -55,7 +55,7 @@ fn of_header(section: &[u8]) -> Option<u64> {
 
 /// Takes a list of named values, and adds up the hashes of those that count, so that their order does not.
 fn of_entries(rest: &mut &[u8], seed: u64, counts: impl Fn(&[u8]) -> bool) -> Option<u64> {
-    let (count, mut list) = postcard::take_from_bytes::<u32>(*rest).ok()?;
+    let (count, mut list) = postcard::take_from_bytes::<u32>(rest).ok()?;
     let mut sum = 0_u64;
     for _ in 0..count {
         let ((name, _), after) = postcard::take_from_bytes::<(&[u8], Passed)>(list).ok()?;
@@ -73,6 +73,8 @@ mod tests {
     use super::*;
     use crate::{DedupKey, Event, Header, Value};
 
+    type Change = fn(&mut Event);
+
     fn hash(event: &Event) -> ContentHash {
         ContentHash::of(event.encode().unwrap().as_bytes())
     }
@@ -86,7 +88,7 @@ mod tests {
         let values = [Value::Bool(true), Value::Int(-7), Value::Float(0.5)];
         let fields = ["a", "b", "c"].map(String::from).into_iter().zip(values).collect();
         let first = Event { header: Header { fields, ..Header::default() }, ..Event::of_body("1") };
-        let changes: [(bool, fn(&mut Event)); 14] = [
+        let changes: [(bool, Change); 14] = [
             (false, |event| (event.start_ms, event.stop_ms, event.timeout_ms) = (1, 2, 3)),
             (false, |event| event.priority = 1),
             (false, |event| event.dedup = Some(DedupKey(1))),
