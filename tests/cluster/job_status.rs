@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aqueduct::client::{
     Client, Handlers, Job, JobError, JobPhase, JobRef, JobStage, Options, Queue, QueueError,
-    QueueOptions,
+    QueueOptions, SubscribeOptions,
 };
 use aqueduct::types::{Code, Event, Name};
 use parking_lot::Mutex;
@@ -326,6 +326,19 @@ async fn a_rust_worker_finds_a_late_channel_of_results_and_waits_for_room_there(
     assert_eq!(keeping.result::<u32>(second, SOON).await.unwrap(), 42);
     assert_eq!((runs.recv().await, runs.recv().await, runs.len()), (Some(1), Some(1), 0));
     worker.abort();
+}
+
+#[tokio::test]
+async fn a_plain_rust_worker_stores_the_results_of_a_queue() {
+    let cluster = cluster(1, &[]).await;
+    let queue = queue(&cluster, "", with_results()).await;
+    let job = queue.enqueue(&job("a", 1)).await.unwrap();
+    let client = Client::connect(Options::new(cluster.local.servers())).await.unwrap();
+    let options = SubscribeOptions::durable(Name::new("workers").unwrap());
+    let worker = client.worker(queue.name().clone(), options).until_empty();
+    let handlers = Handlers::new().otherwise(|_: Job| async { Ok::<_, JobError>(42) });
+    tokio::time::timeout(SOON, worker.run_handlers(handlers)).await.unwrap().unwrap();
+    assert_eq!(queue.result::<u32>(job, Duration::ZERO).await.unwrap(), 42);
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ pub use self::handlers::Handlers;
 use self::interrupts::Interrupts;
 use self::results::Lookout;
 #[cfg(feature = "admin")]
-pub(super) use self::results::Results;
+pub(super) use self::results::{Find, Results};
 pub(super) use self::results::{Found, Progress, QueueHooks};
 use self::rules::{JOB_TIMEOUT, Limits, Step, WAIT};
 use self::running::Running;
@@ -171,6 +171,10 @@ impl Worker {
                 Found::Results(found) => results = OnceLock::from(Arc::new(found)),
                 Found::NoneThrough(seq) => lookout = Some(Lookout::new(find, seq)),
             }
+        }
+        #[cfg(feature = "admin")]
+        if !is_queue {
+            lookout = self.find_of_queue().map(|find| Lookout::new(find, 0));
         }
         let attempts = Arc::new(Attempts {
             client: self.client.clone(),

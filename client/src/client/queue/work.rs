@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 
-use super::setup::Role;
-use super::{Queue, QueueError};
-use crate::client::worker::{Found, QueueHooks, Results};
+use super::setup::{PROXY, Role};
+use super::{Queue, QueueError, QueueOptions};
+use crate::client::worker::{Find, Found, QueueHooks, Results};
 use crate::client::{AdminError, Client, SubscribeOptions, Worker};
 use crate::types::{Code, Name, PropertyValue, QosKey, QosValues, Rejection, Right, Seq, Start};
 use crate::wire::admin::{JobPhase, JobRef, ProxyBacklog, Target};
@@ -27,12 +27,14 @@ impl Queue {
         let worker = self.0.client.worker(self.0.name.clone(), options);
         let mut worker = worker.interrupt(true).stop_timeout(STOP_TIMEOUT);
         worker.trace = self.0.options.trace.clone();
-        let queue = self.clone();
-        worker.queue = Some(QueueHooks {
-            prepare: self.clone().prepare(true).boxed(),
-            find: Box::new(move || queue.clone().prepare(false).boxed()),
-        });
+        worker.queue =
+            Some(QueueHooks { prepare: self.clone().prepare(true).boxed(), find: self.find() });
         worker
+    }
+
+    fn find(&self) -> Find {
+        let queue = self.clone();
+        Box::new(move || queue.clone().prepare(false).boxed())
     }
 
     /// Like the worker's other requests, it outlasts an outage.
@@ -129,6 +131,12 @@ impl Queue {
 }
 
 impl Worker {
+    /// How to find the channel of results, if the consumer is the proxy of a queue.
+    pub(in crate::client) fn find_of_queue(&self) -> Option<Find> {
+        let is_of_queue = self.options.name.as_ref().is_some_and(|name| name.as_str() == PROXY);
+        is_of_queue.then(|| self.client.queue(self.channel.clone(), QueueOptions::default()).find())
+    }
+
     /// Stops once no event is pending for the consumer: none waits, is delayed, or runs at any worker.
     pub fn until_empty(mut self) -> Worker {
         let (client, channel) = (self.client.clone(), self.channel.clone());

@@ -38,23 +38,24 @@ pub(in crate::client) enum Found {
 
 /// Asks the cluster until it answers.
 pub(in crate::client) type Finding = BoxFuture<'static, Result<Found, Rejection>>;
+pub(in crate::client) type Find = Box<dyn Fn() -> Finding + Send + Sync>;
 
 /// How a worker learns of its queue.
 pub(in crate::client) struct QueueHooks {
     /// Creates the queue, and then does what `find` does.
     pub prepare: Finding,
-    pub find: Box<dyn Fn() -> Finding + Send + Sync>,
+    pub find: Find,
 }
 
 /// Looks for a channel of results that a publisher may create at any time.
 pub(super) struct Lookout {
-    find: Box<dyn Fn() -> Finding + Send + Sync>,
+    find: Find,
     through: Seq,
     asked: Instant,
 }
 
 impl Lookout {
-    pub fn new(find: Box<dyn Fn() -> Finding + Send + Sync>, through: Seq) -> Lookout {
+    pub fn new(find: Find, through: Seq) -> Lookout {
         Lookout { find, through, asked: Instant::now() }
     }
 
