@@ -79,6 +79,7 @@ async fn a_node_with_only_a_client_token_admits_no_peer() {
     fs::write(&token, CLIENT_TOKEN).unwrap();
     let cluster = unasked_cluster(1, &["--client-token-file", token.to_str().unwrap()]).await;
     assert!(cluster.run_as(CLIENT_TOKEN, &["pub", "default", "x"]).await.status.success());
+    assert!(!cluster.logs().contains("connect to the peer port"), "{}", cluster.logs());
     let mut joiner = Command::new(binary());
     joiner.args(["node", "--join", &cluster.local.nodes[0].ready.peer_addr]);
     for port in ["--listen", "--peer", "--admin", "--http"] {

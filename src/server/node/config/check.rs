@@ -15,7 +15,6 @@ use super::check_tls::check_tls;
 use crate::node::known_peers;
 use crate::node::listeners::{self, Listener, Serves};
 use crate::support::env::memory;
-use crate::support::tls::TlsMode;
 use crate::types::limits;
 use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 
@@ -187,9 +186,7 @@ fn check_tokens(settings: &Settings, findings: &mut Findings) {
 
 /// A node that admits no peer can only be the single node of its cluster.
 fn check_peer_admission(settings: &Settings, findings: &mut Findings) {
-    let has_token = settings.cluster_token_file.is_some();
-    let has_certificate = settings.effective_tls_mode() != TlsMode::Off;
-    if settings.client_token_file.is_none() || has_token || has_certificate {
+    if !settings.admits_no_peer() {
         return;
     }
     let key = "cluster_token_file";

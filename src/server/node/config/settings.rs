@@ -296,6 +296,13 @@ impl Settings {
         self.tls_mode.unwrap_or(if has_certificate { TlsMode::Required } else { TlsMode::Off })
     }
 
+    /// Whether the node has a client token, and neither a token nor a certificate to ask of other nodes.
+    pub(crate) fn admits_no_peer(&self) -> bool {
+        self.client_token_file.is_some()
+            && self.cluster_token_file.is_none()
+            && self.effective_tls_mode() == TlsMode::Off
+    }
+
     pub(crate) fn effective_sqs_account(&self) -> &str {
         self.sqs_account.as_deref().unwrap_or("123456789012")
     }

@@ -115,6 +115,10 @@ impl CopyCheck<'_> {
 
     /// Checks a node in service. It asks only members, because its settings may name old addresses.
     pub async fn in_service(&self, replica: &Replica<TokioRuntime>) -> Option<String> {
+        // Its only member is itself, which would refuse the call and log that.
+        if self.context.ports.credentials.settings().admits_no_peer() {
+            return None;
+        }
         match self.of_replica(replica, Vec::new()).await {
             Finding::Copy(evidence) => Some(evidence),
             _ => None,
