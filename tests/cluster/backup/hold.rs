@@ -89,14 +89,14 @@ async fn only_root_is_accepted_until_the_release_and_a_user_that_waits_then_gets
         http(cluster).token(&former).get("/v1/channels/default/events").await
     };
     assert_eq!(list(&cluster).await.json(503)["error"]["cause"]["kind"], "held");
-    for words in [&["pub", "default", "early"][..], &["whoami"]] {
+    for words in [&["pub", "default", "early"][..], &["user", "whoami"]] {
         let words = [words, &["--token-file", &token_file, "--timeout", "1"]].concat();
         let refused = cluster.run(&words).await;
         assert!(!refused.status.success() && both(&refused).contains(HELD), "{}", both(&refused));
     }
 
     let token = member["token"].as_str().expect("a token");
-    let mut asking = cluster.command_as(token, &["whoami", "--timeout", "1"]);
+    let mut asking = cluster.command_as(token, &["user", "whoami", "--timeout", "1"]);
     let refused = both(&asking.output().await.expect("run the program"));
     assert!(refused.contains(HELD), "{refused}");
     let monitor = http(&cluster).token(&watcher);

@@ -111,12 +111,15 @@ impl Cause {
                 "if you mean it, pass --yes; over HTTP and in a client package, set accept_losses"
                     .into(),
             ),
-            // Clients keep trying after this code, and so get through after the release.
+            // Clients keep trying after this code, and so get through after the release. One that gives
+            // up shows only the message.
             Cause::Held => (
                 Code::NoLeader,
-                "the cluster is held after a restore or a recovery, until an operator releases it"
-                    .into(),
-                format!("with the nodes' client token, run {}", advice_text!(cluster_release)),
+                format!(
+                    "the cluster is held after a restore or a recovery, until an operator runs {}",
+                    advice_text!(cluster_release)
+                ),
+                "that command needs the nodes' client token".into(),
             ),
             Cause::UnknownUser { name } => (
                 Code::BadRequest,

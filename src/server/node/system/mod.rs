@@ -44,7 +44,7 @@ async fn log_hold(admin: &AdminContext) {
     if leadership.wait_for(|now| now.tenure.is_some()).await.is_some()
         && let Err(held) = admin.check_released()
     {
-        warn!("{}: {}", held.message, held.hint);
+        warn!("{}", held.message);
     }
 }
 

@@ -62,7 +62,8 @@ fn the_words_of_each_cause_are_those_of_protocol_18() {
         (Code::ChannelFull, "channel 'a' is full: "),
         (
             Code::NoLeader,
-            "the cluster is held after a restore or a recovery, until an operator releases it",
+            "the cluster is held after a restore or a recovery, until an operator runs \
+             `aqueduct cluster release`",
         ),
         (Code::Overloaded, "the index of keys is being built, and "),
         (Code::BadRequest, "the id belongs to event 5, which is stored and has other content"),
