@@ -75,7 +75,8 @@ proptest! {
             let letters = dead(&leader).into_iter().flat_map(|dead| dead.dead_letters_from(0));
             let mut kept: Vec<Seq> = letters.map(|(_, letter)| letter.seq).collect();
             prop_assert_eq!(kept.len(), failed.len().min(10));
-            kept.extend((1..=EVENTS).filter(|seq| leader.world.proxy().spent().contains(*seq)));
+            let spent = leader.world.proxy().spent();
+            kept.extend((1..=EVENTS).filter(|seq| spent.contains(*seq)));
             prop_assert!(kept.iter().eq(&failed), "{:?} are kept of {:?}", kept, failed);
             let activity = leader.jobs().activity;
             prop_assert_eq!(activity.spent as usize, failed.len().saturating_sub(10));
