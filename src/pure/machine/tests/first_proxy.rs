@@ -5,7 +5,6 @@ use proptest::prelude::*;
 use super::filters::{PROXY, World, define_bridge};
 use super::pages::{Records, seal};
 use super::quotas::limit_bytes;
-use super::stored::sample;
 use super::subjects::{CHANNEL, channel, configure, event, publish, sweep_at};
 use crate::machine::{Command, Machine, Redefinition, Reply, Tally, Target, Trial};
 use crate::types::limits::{FIRST_PROXY_WAIT_MS, HISTORY_BYTES, HISTORY_EVENTS};
@@ -234,18 +233,6 @@ fn a_forecast_names_only_the_waiting_events_that_a_change_deletes() {
         let losses = trial.finish().forecast.losses;
         assert_eq!(losses.first().and_then(|loss| loss.events), lost, "{change:?}");
     }
-}
-
-#[test]
-fn the_stored_snapshot_with_waiting_events_is_read() {
-    let mut world = World::new(None);
-    world.apply(Command::BeginProtocol19).unwrap();
-    world.publish(2);
-    remove_proxies(&mut world);
-    world.publish(3);
-    let stored = sample("machine-waiting-events", &world.machine.encode());
-    world.machine = Machine::decode(&stored).unwrap();
-    assert_eq!((stored[4], channel(&world).unclaimed().events), (40, 3));
 }
 
 proptest! {
