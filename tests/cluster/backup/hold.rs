@@ -53,7 +53,7 @@ async fn no_webhook_schedule_or_bridge_runs_until_the_release() {
     assert_eq!(receiver.posts().len(), 0);
     assert_eq!(hub.lines(&["channel", "show", "default"]).await[0]["accepted"], 0);
     assert!(both(&cluster.run(&["status"]).await).contains("cluster release"));
-    assert!(is_metric(&cluster, "aqueduct_cluster_held 1").await);
+    assert!(is_metric(&cluster, "aqueduct_cluster_held 1.0").await);
 
     let released = http(&cluster).json("POST", "/v1/cluster/release", json!({})).await.json(200);
     assert_eq!((&released["released"], &released["bridges"]), (&json!(true), &report["bridges"]));
@@ -61,7 +61,7 @@ async fn no_webhook_schedule_or_bridge_runs_until_the_release() {
     until_bridge(&cluster, "it exports", |b| caught_up(b) && b["settled"] == 1).await;
     let next = (ticks + 1).to_string();
     cluster.lines(&["sub", "ticks", "--from", &next, "--max", "1"]).await;
-    assert!(is_metric(&cluster, "aqueduct_cluster_held 0").await);
+    assert!(is_metric(&cluster, "aqueduct_cluster_held 0.0").await);
 
     // The release is in the log, and a repeat changes nothing.
     cluster.local.nodes[0].kill().await.expect("kill");
@@ -102,7 +102,7 @@ async fn only_root_is_accepted_until_the_release_and_a_user_that_waits_then_gets
     let monitor = http(&cluster).token(&watcher);
     monitor.get("/v1/status").await.json(503);
     let page = monitor.get("/metrics").await.body;
-    assert!(String::from_utf8_lossy(&page).contains("\naqueduct_cluster_held 1\n"));
+    assert!(String::from_utf8_lossy(&page).contains("\naqueduct_cluster_held 1.0\n"));
 
     let words = ["pub", "default", "late", "--token-file", &token_file, "--timeout", "60"];
     let waiting = cluster.spawn(&words);
