@@ -18,10 +18,7 @@ const FOLDERS: [&str; 8] = [
 ];
 
 /// The files that may read a text, each with the reason.
-const READERS: &[(&str, &str)] = &[
-    ("types/src/rejection/protocol18.rs", "the decoder"),
-    ("src/cli/commands/definitions/parse.rs", "toml has no kind for a duplicate key"),
-];
+const READERS: &[(&str, &str)] = &[("types/src/rejection/protocol18.rs", "the decoder")];
 
 const TEXTS: [&str; 10] = [
     ".message",

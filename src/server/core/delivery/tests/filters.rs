@@ -274,7 +274,9 @@ fn a_proxy_that_waits_for_its_filter_has_no_timer_due() {
     let qos = Qos::from([(QosKey::ORDER_POLICY, 2), (QosKey::RATE_LIMIT, 1)]);
     let proxy = rig.proxy("p", "n = 1", qos);
     rig.rig.attach(1, Attachment::Durable(proxy), PUSH);
-    rig.publish(&numbered([1, 1]));
+    // Without any priority in the channel, the order would be that of the sequences.
+    let urgent = || Event { priority: 1, ..event(Some(1)) };
+    rig.publish(&[urgent(), urgent()]);
     rig.run();
     rig.publish(&numbered([1]));
     rig.rig.cluster.time().advance(1000);

@@ -81,8 +81,9 @@ fn a_channel_names_the_proxies_behind_its_latest_definitions() {
     let id = cluster.read(default_channel);
     let since =
         |known| cluster.read(|machine| machine.channel(id).unwrap().redefined_proxies(known));
-    assert_eq!((since(298), since(0)), (Some(proxies[298..].to_vec()), None));
+    let count = cluster.read(|machine| machine.channel(id).unwrap().definitions());
+    assert_eq!((since(count - 2), since(0)), (Some(proxies[298..].to_vec()), None));
     rig.set_filter(proxies[4], None);
     rig.apply(Command::DeleteProxy { proxy: proxies[5] });
-    assert_eq!(since(300), Some(proxies[4..6].to_vec()));
+    assert_eq!(since(count), Some(proxies[4..6].to_vec()));
 }
