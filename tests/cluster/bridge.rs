@@ -220,6 +220,8 @@ async fn an_import_that_lost_its_proxy_brings_what_is_retained_once_and_says_so(
     let [mut here, there] = clusters([1; 2]).await;
     let way = Forwarder::start(there.local.servers()).await.expect("listen");
     there.lines(&["channel", "create", "news"]).await;
+    // A first proxy would begin with the earlier event.
+    there.consumer("news", "local").await;
     there.lines(&["pub", "news", "before the bridge"]).await;
     here.consumer("default", "all").await;
     add(&here, way.addr(), &["--import", "news", "--as", "default"]).await;
