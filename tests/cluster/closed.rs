@@ -117,5 +117,5 @@ async fn connections_end_with_their_client_token_unless_it_is_still_accepted() {
     assert_eq!(sub.wait().await.unwrap().code(), Some(3));
     let text = tokio::time::timeout(SOON, stream.into_body().collect()).await.unwrap().unwrap();
     let text = String::from_utf8_lossy(&text.to_bytes()).into_owned();
-    assert!(text.contains("overlap") && text.contains("client token was replaced"), "{text}");
+    assert!(text.contains("\"seq\":2") && text.contains("client token was replaced"), "{text}");
 }
