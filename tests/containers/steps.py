@@ -176,9 +176,8 @@ def check_process_1(name: str, arguments: list[str], sign: str) -> None:
         run(f"docker exec {name} sh -c 'grep \"^PPid:.1$\" /proc/{orphan}/status && kill {orphan}'")
         is_gone = f"docker exec {name} test ! -e /proc/{orphan}"
         until("the orphan to be reaped", lambda: attempt(is_gone).returncode == 0)
-    # The engine sends SIGKILL after 10 s by default. A job of --exec has 25 s to finish.
-    patience = 40 if "--exec" in arguments else 10
-    run(f"docker stop -t {patience} {name}")
+    # That is the engine's default time, after which it sends SIGKILL.
+    run(f"docker stop -t 10 {name}")
     code = process.wait(PATIENCE_SECONDS)
     assert code in (0, 143), f"{name} ended with {code}\n{log.read_text()}"
 
