@@ -581,7 +581,7 @@ def test_a_task_finishes_although_its_quota_is_full(
     results = [echo.enqueue(number) for number in range(5)]
     url = f"{cluster.leader_first()[0]}/v1/quotas/{backend.options['PREFIX']}"
     quota = {"channels": [channel_of("*")], "max_bytes": 3000}
-    cluster._http.put(url, json=quota).raise_for_status()
+    cluster._http.put(f"{url}?accept_losses=true", json=quota).raise_for_status()
     try:
         work()
     finally:
