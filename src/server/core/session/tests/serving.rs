@@ -3,6 +3,9 @@
 use bytes::Bytes;
 
 use super::client::{Node, acks, push};
+use crate::core::delivery::Cluster;
+use crate::core::delivery::testing::default_channel;
+use crate::core::machine::{Command, Target};
 use crate::core::session::End;
 use crate::types::{
     Code, Name, Opener, Qos, QosKey, Rejection, SeqRange, SeqRanges, Start, limits,
@@ -128,6 +131,10 @@ async fn nacked_and_expired_deliveries_come_again_and_end_as_dead_letters() {
 #[tokio::test]
 async fn subscribers_all_get_everything_and_are_told_of_gaps() {
     let node = Node::new();
+    // Without a chosen history, the events would wait for a first proxy.
+    let target = Target::Channel(node.cluster.read(default_channel));
+    let settings = vec![(QosKey::HISTORY_EVENTS, Some(limits::HISTORY_EVENTS as i64))];
+    node.cluster.apply(Command::ChangeQos { target, settings });
     let (mut one, mut two, mut supplier) = (node.client(), node.client(), node.client());
     one.subscribe(Start::New, push(100)).await;
     two.subscribe(Start::New, push(1)).await;
