@@ -172,7 +172,7 @@ fn troubled_proxies(report: &StatusReport) -> String {
         let mut message =
             format!("proxy '{proxy}' of channel '{channel}' is {}", activity.condition.as_str());
         if activity.filter_lacks_name {
-            message.push_str(": its filter reads a name that no event has had");
+            message.push_str(": its filter does not find a name that it reads");
         }
         let hint = format!("{} says why", advice!(explain_proxy, channel, proxy));
         text += &warning(&message, &hint);

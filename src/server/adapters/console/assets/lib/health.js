@@ -25,7 +25,7 @@ export function proxyTrouble(activity = {}) {
       if (waiting_for_room > 0) return { tone: "bad", text: "finished jobs wait for room in a full channel" };
       return { tone: "bad", text: `a job has run for ${duration(longest_running_ms)}` };
     case "failing":
-      if (activity.filter_lacks_name) return { tone: "bad", text: "its filter reads a name that no event has had" };
+      if (activity.filter_lacks_name) return { tone: "bad", text: "its filter does not find a name that it reads" };
       if (activity.spent > 0) return { tone: "bad", text: "failed jobs wait for room: replay or drop dead letters" };
       return { tone: "bad", text: plural(failed_attempts, "failed attempt") };
     case "abandoned":
