@@ -7,7 +7,7 @@ use std::path::Path;
 
 use aqueduct::client::{Client, Options, SubscribeOptions};
 use aqueduct::types::Name;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::node::{Node, SOON, aqueduct, json_lines};
@@ -79,6 +79,35 @@ enum ProxyIds {
     New,
 }
 
+/// Changes a released answer as level 19 does, which a restore or recovery begins.
+fn expect_level_19(words: &str, answer: &mut Value) {
+    let take_new_default = |proxy: &mut Value| {
+        if proxy["on_filter_error"] == "skip" {
+            proxy["on_filter_error"] = "dead_letter".into();
+        }
+    };
+    match words.split(' ').collect::<Vec<_>>()[..] {
+        ["proxy", "show", ..] => take_new_default(answer),
+        ["filter", "ls", ..] => {
+            for proxy in answer["proxies"].as_array_mut().unwrap() {
+                take_new_default(proxy);
+                // After that change, the pending events are evaluated again.
+                proxy.as_object_mut().unwrap().remove("watermark");
+            }
+        }
+        // One limit lifts the default of the other, which limited nothing here.
+        ["channel", "show", ..] if answer["history_events"] == 0 => {
+            answer.as_object_mut().unwrap().remove("history_bytes");
+        }
+        // The proxy has its old order as its own value, which the older file lacks.
+        ["apply", ..] => {
+            let field = json!({"key": "qos.order_policy", "old": "\"fifo\"", "new": null});
+            answer["changes"] = json!([{"kind": "proxy", "name": "reader", "fields": [field]}]);
+        }
+        _ => {}
+    }
+}
+
 /// Fails unless the node gives the answers of the sample's transcript, and every ledger adds up. Returns the
 /// number of commands.
 async fn assert_transcript(sample: &Path, node: &Node, ids: ProxyIds) -> usize {
@@ -114,6 +143,9 @@ async fn assert_transcript(sample: &Path, node: &Node, ids: ProxyIds) -> usize {
             if ids == ProxyIds::New && words.starts_with("cron show") {
                 answer["event"].as_object_mut().unwrap().remove("source");
             }
+            if ids == ProxyIds::New {
+                expect_level_19(words, &mut answer);
+            }
             let proxies = answer.get_mut("proxies").and_then(Value::as_array_mut);
             for proxy in proxies.into_iter().flatten().filter(|_| ids == ProxyIds::New) {
                 proxy.as_object_mut().unwrap().remove("id");
@@ -121,6 +153,9 @@ async fn assert_transcript(sample: &Path, node: &Node, ids: ProxyIds) -> usize {
             answer
         });
         let place = format!("{}: {words}", sample.display());
+        // `apply --check` fails at any change.
+        let words =
+            if ids == ProxyIds::New { &words.replace("--check", "--dry-run") } else { words };
         assert_contains(&ask(words).await.into(), &released.collect(), &place);
     }
     ask("audit").await;
