@@ -72,7 +72,7 @@ runner=aqueduct
 aqueduct channel create "$CHANNEL"
 aqueduct admin create "$CHANNEL" "$ADMIN"
 aqueduct proxy create "$CHANNEL" workers --admin "$ADMIN"
-aqueduct pub "$CHANNEL" --count 5 --quiet
+aqueduct pub "$CHANNEL" --count 5 --field n=1 --quiet
 
 case $name in
 admin_resume) aqueduct admin suspend "$CHANNEL" "$ADMIN" ;;

@@ -168,7 +168,7 @@ async fn a_name_that_no_event_has_is_refused_or_makes_its_proxy_failing() {
         run(&cluster, line).await;
     }
 
-    let early = json!({"proxy": "early", "activity": {"condition": "failing"}});
+    let early = json!({"proxy": "early", "condition": "failing", "filter_lacks_name": true});
     until(&cluster, "status", json!({"troubled_proxies": [early]})).await;
     let text = both(&cluster.run(&["explain", "default", "--proxy", "early"]).await);
     assert!(text.contains("Its filter reads sise"), "{text}");
