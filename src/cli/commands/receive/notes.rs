@@ -63,7 +63,10 @@ pub async fn explain_empty_fetch(common: &Common, channel: &Name, name: &Name) {
     }) {
         Some((Some(holder), ..)) => format!("the consumer is exclusive, and {holder} holds it"),
         Some((_, 1.., _)) => "pending events are in flight to its clients, unacknowledged".into(),
-        Some((_, _, 1..)) => "pending events are not due for delivery yet".into(),
+        Some((_, _, 1..)) => format!(
+            "its pending events cannot be delivered now; {} says why",
+            advice!(explain_proxy, channel.name, name)
+        ),
         _ => "no events are pending".into(),
     };
     let why = suspension.map_or(why, |suspension| format!("it is {suspension}"));
