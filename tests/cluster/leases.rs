@@ -194,7 +194,7 @@ async fn a_committed_lease_outlives_a_leader_that_is_killed_at_once() {
 #[tokio::test]
 async fn a_pull_and_a_touch_choose_the_length_of_a_lease() {
     let cluster = cluster(1, &[]).await;
-    ask(&cluster, "proxy create default w --ack-wait-ms 1h").await;
+    ask(&cluster, "proxy create default w --ack-wait-ms 1h --qos redelivery_delay=0").await;
     ask(&cluster, "pub default job").await;
     token(&cluster, "--lease 0").await;
     token(&cluster, "--lease 200ms").await;
@@ -276,8 +276,7 @@ async fn a_busy_worker_takes_no_second_job_even_from_the_next_leader() {
 #[tokio::test]
 async fn jobs_that_always_fail_hold_up_no_other() {
     let cluster = cluster(1, &[]).await;
-    // A lone 0 is the default, with which `--exec` backs off.
-    ask(&cluster, "proxy create default w --qos redelivery_delay=0/0").await;
+    ask(&cluster, "proxy create default w --qos redelivery_delay=0").await;
     ask(&cluster, "pub default --count 10").await;
     ask(&cluster, "pub default good").await;
     let sub = words("sub default --name w --max 40 --exec");
