@@ -74,7 +74,8 @@ async fn last_values_need_no_consumer_and_are_not_forgotten_without_a_warning() 
     assert_eq!(run(&http, script).await.get("warnings"), None);
     let script = r#"
         POST /channels/c/qos/validate {"keep_last":false} -> 200 WARNED
-        PATCH /channels/c/qos {"keep_last_age":"1h"} -> 200 WARNED
+        PATCH /channels/c/qos {"keep_last_age":"1h"} -> 409 {"error":{"message":"~1 last value"}}
+        PATCH /channels/c/qos?accept_losses=true {"keep_last_age":"1h"} -> 200 WARNED
         DELETE /channels/c -> 200 WARNED
     "#;
     run(&http, &script.replace("WARNED", r#"{"warnings":[{"message":"~1 last value"}]}"#)).await;
