@@ -226,7 +226,7 @@ async fn a_cancelled_poll_takes_nothing_and_a_vanished_worker_loses_its_lease() 
 #[tokio::test]
 async fn an_exclusive_proxy_stays_with_one_named_worker() {
     let cluster = cluster(1, &[]).await;
-    define(&cluster, "--qos exclusive_consumer=true --qos ack_wait=8s").await;
+    define(&cluster, "--qos exclusive_consumer=true --qos ack_wait=8s,redelivery_delay=0").await;
     publish(&cluster, 3).await;
     let http = &nodes(&cluster)[0];
     http.send("POST", PULL, "").await.json(400);
