@@ -226,7 +226,7 @@ async fn if_missing_accepts_an_equal_definition_and_refuses_another() {
 #[tokio::test]
 async fn suppliers_go_on_during_a_replay_also_under_the_next_leader() {
     let mut cluster = cluster(3, &[]).await;
-    must(&cluster, "channel create c --qos max_queue_length=10").await;
+    must(&cluster, "channel create c --qos max_queue_length=10,retention=1d").await;
     must(&cluster, "pub c x --count 50").await;
     must(&cluster, "proxy create c rebuild --from all").await;
     must(&cluster, "pub c x --count 5").await;

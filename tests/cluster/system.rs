@@ -349,7 +349,7 @@ async fn a_lowered_limit_records_the_dead_letters_and_last_values_beyond_it() {
         ("keep_last_age=1d", 0),
         ("keep_last_age=1ms", 2),
     ] {
-        let output = cluster.run_as(&ann, &["qos", "set", "orders", setting]).await;
+        let output = cluster.run_as(&ann, &["qos", "set", "orders", setting, "--yes"]).await;
         assert!(output.status.success(), "{setting}: {}", both(&output));
         next_record(&node, &mut seen, json!({"dropped": dropped})).await;
     }
