@@ -48,7 +48,8 @@ def follow(client: AuthenticatedClient) -> None:
     http, path = client.get_httpx_client(), "/v1/channels/default/events"
     with httpx_sse.connect_sse(http, "GET", path) as stream:
         first = next(stream.iter_sse())
-    assert (first.event, first.id, first.json()) == ("position", "5", {"after": 5})
+    assert (first.event, first.json()) == ("position", {"after": 5})
+    assert first.id.endswith("-5")
 
 
 with AuthenticatedClient(base_url=sys.argv[1], token=sys.argv[2]) as connected:
