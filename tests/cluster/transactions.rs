@@ -127,7 +127,7 @@ async fn a_refusal_names_its_item_and_keeps_the_lease_and_a_repeat_survives_a_re
     node.kill().await.unwrap();
     node.data_dir = dir.into();
     node.restart().await.unwrap();
-    cluster.leader().await;
+    cluster.lines(&["cluster", "release", "--yes"]).await;
     let http = Http::new(cluster.local.http_addrs().remove(0));
     let repeat = transact(&http.token(&token), &request).await;
     assert_eq!(repeat.json(200), first);

@@ -221,7 +221,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
             json!({"url": "file:///noted", "progress": {"index": 1, "time": 1}}),
             OPERATE,
         ),
-        ("ReleaseCluster", json!({"dry_run": true}), OPERATE),
+        ("ReleaseCluster", json!({"dry_run": false}), OPERATE),
         ("ForgetArchive", json!({"url": "file:///missing"}), OPERATE),
         (
             "RestrictLane",
