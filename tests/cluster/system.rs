@@ -113,7 +113,7 @@ async fn only_the_cluster_writes_and_only_some_users_read() {
         assert!(output.status.success(), "{}", both(&output));
     }
     refused(&cluster, &wide, "sub @system --max 1", "lacks the right `consume`").await;
-    refused(&cluster, &monitor, "qos set @system history_events=1", "`manage`").await;
+    refused(&cluster, &monitor, "qos set @system history_events=1 --yes", "`manage`").await;
     let listed = http(&cluster, 0).token(&wide).get("/v1/channels").await.json(200);
     assert_eq!(
         (listed["channels"].as_array().unwrap().len(), &listed["system"]),
@@ -158,7 +158,8 @@ async fn only_the_cluster_writes_and_only_some_users_read() {
 async fn its_events_are_filtered_and_posted_and_the_oldest_go_when_it_is_full() {
     let cluster = cluster(1, &["--webhook-allow", "127.0.0.1"]).await;
     let (receiver, node) = (Receiver::accepting().await, http(&cluster, 0));
-    let filter = "type = 'aqueduct.definition.changed' AND data.change = 'removed'";
+    let filter =
+        "type = 'aqueduct.definition.changed' AND EXISTS data.change AND data.change = 'removed'";
     let hook =
         ["proxy", "create", "@system", "hook", "--webhook", &receiver.url, "--filter", filter];
     cluster.lines(&hook).await;

@@ -226,7 +226,8 @@ async fn every_command_works_with_its_least_right_and_is_refused_nothing() {
 #[tokio::test]
 async fn a_running_command_ends_with_the_reason_when_its_right_or_token_goes() {
     let cluster = secured_cluster(1, "").await;
-    let lines = ["sub default", "sub default --name p", "sub default --name m --ack manual"];
+    let lines =
+        ["sub default", "sub default --name p --ack auto", "sub default --name m --ack manual"];
     for line in lines.into_iter().chain(["pub default", "serve default"]) {
         for (change, reason) in [
             ("user set shop --publish none --consume none", "lacks the right"),
