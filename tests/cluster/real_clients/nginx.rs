@@ -66,8 +66,11 @@ async fn a_page_publishes_and_streams_through_nginx() {
     let large = vec![b'x'; 1 << 19];
     page.send("POST", &format!("{EVENTS}?access_token=s3cret"), large).await.json(200);
     let mut text = Vec::new();
-    while !String::from_utf8_lossy(&text).contains("id: 1\n") {
-        let frame = tokio::time::timeout(SOON, stream.frame()).await.unwrap().unwrap().unwrap();
+    let is_first_id = |line: &str| line.starts_with("id: ") && line.ends_with("-1");
+    let deadline = tokio::time::Instant::now() + SOON;
+    while !String::from_utf8_lossy(&text).lines().any(is_first_id) {
+        let frame = tokio::time::timeout_at(deadline, stream.frame()).await;
+        let frame = frame.unwrap().unwrap().unwrap();
         text.extend(frame.into_data().unwrap());
     }
     page.get("/v1/status").await.json(200);
