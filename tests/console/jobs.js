@@ -94,18 +94,23 @@ browserTest("a bare id finds a delayed job, which is started, and then its dead 
   await tab.find("region", "Event 1").waitFor();
 });
 
-browserTest("a publisher cancels jobs, and is told whether each ran, waited or had ended", async (open) => {
+browserTest("a manager cancels jobs, and is told whether each ran, waited or had ended", async (open) => {
   const proxy = await queue("unwanted", ["one", "two", "three"]);
   await pull(proxy);
   await api("POST", `${proxy}/settle`, { nack: [(await pull(proxy)).token], delay_ms: 600_000 });
   const last = await pull(proxy);
-  const { token } = await api("POST", "users", { name: "canceller", publish: ["unwanted"] });
-  const tab = await open(proxy, { token });
+  const openAs = async (user) => open(proxy, { token: (await api("POST", "users", user)).token });
+  let tab = await openAs({ name: "enqueuer", publish: ["unwanted"] });
   const cancel = (seq) => tab.page.locator(`tr[data-key="${seq}"]`).getByRole("button", { name: "Cancel" }).click();
 
+  // The console cancels by sequence, which the right to publish does not allow.
   await cancel(1);
+  await tab.answer("Cancel job");
+  await tab.alerts("lacks the right");
   await tab.answer("Keep job");
   assert.equal(await tab.find("button", "Give up").count(), 0);
+
+  tab = await openAs({ name: "canceller", manage: ["unwanted"] });
   await cancel(1);
   await tab.answer("Cancel job");
   await tab.page.getByText("Job 1 was running, and is cancelled.").waitFor();
