@@ -135,6 +135,7 @@ impl<N: Net, E: Runtime> OrderActor<N, E> {
                     }
                 };
                 settler.settle(&[delivery.seq], verdict).await?;
+                self.actor.note("settled", delivery.seq.to_string());
             }
         }
     }
