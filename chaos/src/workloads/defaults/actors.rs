@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::judge::FILTER;
 use super::{Amount, CHANNEL, DefaultsSpec, Order, SEEN_NOTE, Seen, has_channel};
-use crate::history::ClusterView;
+use crate::history::{ClusterView, What};
 use crate::workloads::actor::{Actor, LoadPhase};
 use crate::workloads::dead_letters;
 
@@ -123,6 +123,7 @@ impl<N: Net, E: Runtime> OrderActor<N, E> {
         let mut subscriber = client.subscribe(name, options).await?;
         self.record(Seen::Attached);
         let settler = subscriber.settler();
+        let mut counted = 0;
         loop {
             for delivery in subscriber.next_batch().await? {
                 let verdict = match self.actor.rng.u8(..50) {
@@ -135,8 +136,10 @@ impl<N: Net, E: Runtime> OrderActor<N, E> {
                     }
                 };
                 settler.settle(&[delivery.seq], verdict).await?;
-                self.actor.note("settled", delivery.seq.to_string());
             }
+            let settled = settler.settlements().settled;
+            let count = settled.saturating_sub(std::mem::replace(&mut counted, settled));
+            self.actor.record(What::Note { key: "settled".into(), count, text: String::new() });
         }
     }
 
