@@ -103,6 +103,19 @@ async fn a_snooze_is_no_attempt_and_http_and_exec_back_off() {
 }
 
 #[tokio::test]
+async fn a_nack_without_back_off_keeps_a_pause_that_was_set_and_a_delay_of_0_does_not() {
+    let cluster = with_jobs(1, "ack_wait=5m,redelivery_delay=1h", "2").await;
+    let both = pull(&cluster, json!({})).await;
+    let keeps = json!({"nack": [both[0]["token"]], "back_off": false});
+    let declines = json!({"nack": [both[1]["token"]], "delay_ms": 0});
+    for nack in [keeps, declines] {
+        assert_eq!(post(&cluster, "settle", nack).await["results"][0]["ok"], true);
+    }
+    let again = pull(&cluster, json!({})).await;
+    assert!(again.len() == 1 && again[0]["seq"] == both[1]["seq"], "{again:?}");
+}
+
+#[tokio::test]
 async fn rates_and_rounded_delays_are_compared_as_they_are_stored() {
     let cluster = with_jobs(1, "rate_limit=30/m,redelivery_delay=125s/1d", "1").await;
     let http = Http::new(cluster.local.http_addrs().remove(0));

@@ -59,7 +59,7 @@ pub(super) struct SettleRequest {
     #[schema(maximum = 604800000)]
     delay_ms: Option<u64>,
     /// Gives `nack` the proxy's pauses, which double by default. `delay_ms` then does not apply to it.
-    /// Default: true unless `delay_ms` is given.
+    /// Default: true unless `delay_ms` is given. `false` alone declines only the default pause.
     back_off: Option<bool>,
     /// The new length of the leases in `touch`, in milliseconds. It may shorten them, and 0 ends them as
     /// failed attempts. Default: the proxy's `ack_wait`, or the rest of a longer lease.
@@ -180,7 +180,7 @@ impl<'a> Settlement<'a> {
         let stack_trace = request.stack_trace.take().filter(|text| !text.is_empty());
         let lease = request.lease()?;
         let warnings = request.unused_options();
-        let backs_off = request.back_off.unwrap_or(request.delay_ms.is_none());
+        let (back_off, has_delay) = (request.back_off, request.delay_ms.is_some());
         let worker = caller.worker(request.consumer.as_ref());
         let reason = request.reason.clone().unwrap_or_default();
         let mut lists = Vec::from(request.into_lists()?);
@@ -194,6 +194,11 @@ impl<'a> Settlement<'a> {
         let seeks = timeout_at(deadline, seeks(&client, &lists, known.id)).await;
         let seeks = seeks.map_err(|_| unconfirmed())?;
         lists.iter_mut().for_each(|list| list.keep_to(known.id, proxy, &seeks));
+        let backs_off = match back_off {
+            Some(true) => true,
+            Some(false) => !has_delay && known.has_chosen_pause,
+            None => !has_delay,
+        };
         let unsent = Verdicts { lists, lease, worker, reason, backs_off };
         let ack_wait = known.ack_wait;
         Ok(Settlement {

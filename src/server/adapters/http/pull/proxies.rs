@@ -12,8 +12,8 @@ use crate::adapters::http::error::no_leader;
 use crate::adapters::http::warning::Warning;
 use crate::adapters::http::{ApiError, Caller, limits};
 use crate::core::filter::Origin;
-use crate::types::{Code, Name, ProxyId, Rejection};
-use crate::wire::admin::{ProxyFilter, ProxyReport};
+use crate::types::{Code, Name, ProxyId, QosKey, RedeliveryDelays, Rejection, Side};
+use crate::wire::admin::{ChannelReport, ProxyFilter, ProxyReport};
 
 /// How long a channel's proxies are remembered.
 const AGE_MAX: Duration = Duration::from_secs(5);
@@ -24,6 +24,8 @@ pub struct KnownProxy {
     pub id: ProxyId,
     pub exclusive: bool,
     pub ack_wait: Duration,
+    /// Whether somebody has set a pause after failed attempts.
+    pub has_chosen_pause: bool,
     /// The default `source` of its events.
     pub origin: Origin,
     /// Set if its filter has failed for the last event that it has evaluated.
@@ -97,20 +99,37 @@ async fn look_up(
     channels.retain(|name, known| name != channel && known.asked.elapsed() < AGE_MAX);
     let report = report?.value;
     let origin = Origin::new(caller.api().options().cluster, channel, report.id);
-    let entry = |ProxyReport { id, name, exclusive, ack_wait_ms, .. }| {
-        let ack_wait = Duration::from_millis(ack_wait_ms);
-        let failing_filter = failing.remove(&name);
-        (name, KnownProxy { id, exclusive, ack_wait, origin: origin.clone(), failing_filter })
+    let entry = |proxy: &ProxyReport| {
+        let known = KnownProxy {
+            id: proxy.id,
+            exclusive: proxy.exclusive,
+            ack_wait: Duration::from_millis(proxy.ack_wait_ms),
+            has_chosen_pause: has_chosen_pause(&report, proxy),
+            origin: origin.clone(),
+            failing_filter: failing.remove(&proxy.name),
+        };
+        (proxy.name.clone(), known)
     };
-    let proxies: BTreeMap<_, _> = report.proxies.into_iter().map(entry).collect();
+    let proxies: BTreeMap<_, _> = report.proxies.iter().map(entry).collect();
     let found = proxies.get(proxy).cloned();
     channels.insert(channel.clone(), KnownChannel { asked, proxies });
     Ok(found)
+}
+
+fn has_chosen_pause(channel: &ChannelReport, proxy: &ProxyReport) -> bool {
+    let admin = channel.admin(Side::Consumer, &proxy.admin).map_or(&channel.qos, |it| &it.qos);
+    let levels = [&proxy.qos, admin, &channel.qos];
+    let differs = |key: QosKey, none: i64| key.set_at(&levels).is_some_and(|value| value != none);
+    differs(QosKey::REDELIVERY_DELAY, RedeliveryDelays::NONE.number())
+        || differs(QosKey::REDELIVERY_DELAY_MAX, 0)
 }
 
 fn failure(filter: &ProxyFilter) -> Option<Warning> {
     let watermark = filter.watermark?;
     let error = filter.errors.latest.as_ref().filter(|error| error.seq + 1 >= watermark)?;
     let message = format!("the filter failed for event {}: {}", error.seq, error.message);
-    Some(Warning::new(message, "correct the filter; a seek then offers retained events again"))
+    Some(Warning::new(
+        message,
+        "correct the filter, and replay the dead letters; with on_filter_error=skip, seek instead",
+    ))
 }
