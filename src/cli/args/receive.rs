@@ -58,9 +58,6 @@ pub struct Subscribe {
     pub ack: Option<SubAck>,
     #[command(flatten)]
     pub handling: Handling,
-    /// What --exec does anyway.
-    #[arg(long, hide = true, requires = "exec", requires = "name")]
-    pub interrupt: bool,
     #[command(flatten)]
     pub settings: ConsumerSettings,
 }
