@@ -169,20 +169,30 @@ fn begin(action: &str, call: Call, body: &[u8]) -> Result<BoxFuture<'static, Res
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    serde_json::from_slice(if body.is_empty() { b"{}" } else { body })
-        .map_err(|why| unreadable(&why.to_string()))
+    serde_json::from_slice(if body.is_empty() { b"{}" } else { body }).map_err(|why| {
+        // JavaScript sends half a pair for a text that was cut inside an emoji. serde_json has no code for it.
+        if why.is_syntax() && has_half_of_a_pair(body) {
+            return Kind::MessageContents
+                .says("A text has half of a surrogate pair. Send whole characters.");
+        }
+        Kind::InvalidValue.says(format!("The parameters cannot be read: {why}."))
+    })
 }
 
-fn unreadable(why: &str) -> Error {
-    // JavaScript sends half a pair for a text that was cut inside an emoji. serde_json has no code for it.
-    if ["lone leading surrogate", "unexpected end of hex escape"]
-        .iter()
-        .any(|prefix| why.starts_with(prefix))
-    {
-        return Kind::MessageContents
-            .says("A text has half of a surrogate pair. Send whole characters.");
-    }
-    Kind::InvalidValue.says(format!("The parameters cannot be read: {why}."))
+/// Whether an escape in this JSON is a surrogate without its other half.
+fn has_half_of_a_pair(mut json: &[u8]) -> bool {
+    let hex = |digits: &[u8]| u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok();
+    let units = std::iter::from_fn(|| {
+        let (unit, length) = match json {
+            [] => return None,
+            [b'\\', b'u', rest @ ..] => (rest.get(..4).and_then(hex).unwrap_or(0), 6),
+            [b'\\', ..] => (0, 2),
+            _ => (0, 1),
+        };
+        json = json.get(length..).unwrap_or_default();
+        Some(unit)
+    });
+    char::decode_utf16(units).any(|decoded| decoded.is_err())
 }
 
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -248,4 +258,19 @@ fn hex(bytes: &[u8]) -> String {
 
 fn sha256_hex(bytes: &[u8]) -> String {
     hex(ring::digest::digest(&ring::digest::SHA256, bytes).as_ref())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unpaired_surrogate_counts_as_half_of_a_pair() {
+        for half in [r"\ud83d", r"\ude00 cut", r"\ud83d\n", r"\ud83d\ud83d\ude00", r"\\\uD83D"] {
+            assert!(has_half_of_a_pair(half.as_bytes()), "{half}");
+        }
+        for whole in [r"\ud83d\ude00", r"\\ud83d", r"\u00e9 é", r"\ud8", r"\uzzzz", "\\", ""] {
+            assert!(!has_half_of_a_pair(whole.as_bytes()), "{whole}");
+        }
+    }
 }
