@@ -174,10 +174,7 @@ func (w *worker) decide(t *task, err, interruption error) verdict {
 		asked.ending = "error"
 	}
 	action := verdictFor(asked.ending, interruption)
-	delayMs := max(min(asked.delay, delayMax).Milliseconds(), 1)
-	if asked.delay > delayMax {
-		w.client.log.Warn("a job comes again in seven days, the longest delay", w.fields(t)...)
-	}
+	delayMs := max(asked.delay.Milliseconds(), 1)
 	switch action {
 	case "back_off":
 		if interruption != nil {

@@ -155,13 +155,22 @@ func (e *endingError) Error() string { return e.cause.Error() }
 func (e *endingError) Unwrap() error { return e.cause }
 
 // Retry returns an error for a handler: the attempt has failed, and the next follows after the delay.
+// A delay of more than seven days gives the job up.
 func Retry(after time.Duration) error {
-	return &endingError{"retry", after, errors.New("the handler asked for a retry")}
+	return pauseError("retry", after)
 }
 
 // Snooze returns an error for a handler: the job comes again after the delay, and no attempt has failed.
+// A delay of more than seven days gives the job up.
 func Snooze(after time.Duration) error {
-	return &endingError{"snooze", after, errors.New("the handler asked for a snooze")}
+	return pauseError("snooze", after)
+}
+
+func pauseError(ending string, after time.Duration) error {
+	if after > delayMax { // Any other verdict would run the job too early.
+		return GiveUp(errors.New("a pause can last at most seven days; publish a job with a delay instead"))
+	}
+	return &endingError{ending, after, errors.New("the handler asked for a " + ending)}
 }
 
 // GiveUp returns an error for a handler: the job becomes a dead letter, with the text of reason.

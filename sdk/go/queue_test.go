@@ -60,6 +60,17 @@ func TestEachEndingHasItsVerdict(t *testing.T) {
 	equal(t, followUps, map[string]int{"bad result": 1, "large result": 1, "snooze": 1})
 }
 
+func TestAJobThatAsksForTooLongAPauseIsGivenUp(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[int](r, nil)
+	asked := []error{Retry(delayMax + time.Second), Snooze(delayMax + time.Second)}
+	work(r, q, nil, func(_ context.Context, job *Job[int]) error { return asked[job.Data] })
+	for i := range asked {
+		says(t, q.Result(r.ctx, must(q.Enqueue(r.ctx, i, nil)), nil), "at most seven days")
+	}
+}
+
 func TestAPanicHasAStackTrace(t *testing.T) {
 	t.Parallel()
 	r := connect(t)

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use aqueduct::client::{
     AdminClient, AdminOptions, Client, Interruption, Job, JobError, LaneChoice, Options,
-    PublishError, SubscribeOptions,
+    PublishError, SubscribeOptions, Verdict,
 };
 use aqueduct::types::{Code, Event, Name, Start};
 use aqueduct::unstable::cli::forwarder::Forwarder;
@@ -70,6 +70,41 @@ async fn a_worker_retries_failures_panics_and_timeouts_and_gives_up_when_told() 
     };
     assert_eq!([1, 2, 3, 4, 5, 6].map(|seq| times(seq).len()), [1, 2, 2, 2, 2, 1]);
     assert!(times(2)[1] - times(2)[0] >= Duration::from_millis(900), "it backs off");
+}
+
+#[tokio::test]
+async fn a_pause_of_more_than_seven_days_is_refused_and_a_worker_gives_its_job_up() {
+    const TOO_LONG: Duration = Duration::from_millis(604_800_001);
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["pub", "default", "job", "--count", "3"]).await;
+    let client = connect(&cluster).await;
+    let mut puller = client.puller(Name::default_channel(), jobs()).await.unwrap();
+    let delivery = puller.fetch(1, SOON).await.unwrap().remove(0);
+    let (settler, seq) = (puller.settler(), delivery.seq);
+    let token = settler.token(&delivery).unwrap();
+    let endless = || Verdict::Nack { delay_ms: u64::MAX };
+    for refused in [
+        settler.nack(&[seq], TOO_LONG).await,
+        settler.fail(seq, Duration::MAX, "busy").await,
+        settler.snooze(seq, TOO_LONG).await,
+        settler.settle(&[seq], endless()).await,
+        client.settle_token(token, endless()).await.map(drop),
+        client.fail_tokens(&[token], TOO_LONG, "busy").await.remove(0),
+        client.snooze_tokens(&[token], TOO_LONG).await.remove(0),
+    ] {
+        assert_eq!(refused.unwrap_err().code, Code::BadRequest);
+    }
+    client.settle_token(token, Verdict::Ack).await.unwrap();
+
+    let handler = |job: Job| async move {
+        let pause = if job.delivery.seq == 2 { JobError::retry } else { JobError::snooze };
+        Err(pause(TOO_LONG))
+    };
+    let worker = client.worker(Name::default_channel(), jobs()).until_empty();
+    soon(worker.run(handler)).await.unwrap();
+    cluster.until("both are given up", |s| ledger(s)["dead_lettered"] == 2).await;
+    let letters = Value::from(cluster.lines(&["dead", "ls", "default"]).await).to_string();
+    assert!(letters.contains("at most seven days"), "{letters}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

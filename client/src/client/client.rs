@@ -244,6 +244,7 @@ impl Client {
         token: DeliveryToken,
         verdict: Verdict,
     ) -> Result<Settlements, Rejection> {
+        verdict.check()?;
         let queue = |conversation: &mut Conversation| conversation.settle_elsewhere(token, verdict);
         Ok(Queued::new(&self.client_guard.shared, queue).confirmed().await?.0)
     }

@@ -15,7 +15,7 @@ use super::trace::Propagation;
 use super::worker::Progress;
 use super::{Delivery, Transaction, job_data};
 use crate::types::{Code, Event, Name, Rejection};
-use crate::wire::Transact;
+use crate::wire::{Nack, Transact};
 
 /// One attempt at an event.
 #[derive(Debug, Clone)]
@@ -156,15 +156,17 @@ pub(super) enum Reaction {
 }
 
 impl JobError {
-    /// Has the event come again after `delay`, of at most seven days. This counts as a failed attempt.
+    /// Has the event come again after `delay`. This counts as a failed attempt. A delay of more than seven days
+    /// gives the job up, because it would otherwise run too early.
     pub fn retry(delay: Duration) -> JobError {
-        JobError(Reaction::Retry(delay))
+        Nack::checked_ms(delay).map_or_else(JobError::give_up, |_| JobError(Reaction::Retry(delay)))
     }
 
     /// Has the event come again after `delay` without a failed attempt, as when another service asks for
-    /// a pause. See [`Settler::snooze`](super::Settler::snooze).
+    /// a pause. It has the limit of [`JobError::retry`].
     pub fn snooze(delay: Duration) -> JobError {
-        JobError(Reaction::Snooze(delay))
+        Nack::checked_ms(delay)
+            .map_or_else(JobError::give_up, |_| JobError(Reaction::Snooze(delay)))
     }
 
     /// Makes the event a dead letter, with this reason.

@@ -146,7 +146,10 @@ impl Client {
         tokens: &[DeliveryToken],
         delay: Duration,
     ) -> Vec<Result<(), Rejection>> {
-        self.special_nacks(tokens, Nack::snooze(delay), "").await
+        match Nack::checked_ms(delay) {
+            Ok(delay_ms) => self.special_nacks(tokens, Nack::snooze(delay_ms), "").await,
+            Err(why) => vec![Err(why); tokens.len()],
+        }
     }
 
     /// For adapters: the verdict of [`Settler::back_off`](super::Settler::back_off), by token.
@@ -225,6 +228,9 @@ impl Client {
         verdict: &Verdict,
         details: Details<'_>,
     ) -> Vec<Result<(), Rejection>> {
+        if let Err(why) = verdict.check() {
+            return vec![Err(why); tokens.len()];
+        }
         let shared = &self.client_guard.shared;
         let queue = |token: &DeliveryToken| {
             Queued::new(shared, |c| c.settle_with_details(*token, verdict.clone(), details))

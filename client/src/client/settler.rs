@@ -7,7 +7,7 @@ use super::client::Attachment;
 use super::conversation::{Conversation, Key, Settlements, Verdict};
 use super::{Client, DeliveryToken};
 use crate::types::{ClusterId, FilterErrors, Lease, Name, ProxyId, Rejection, Seq, Timestamp};
-use crate::wire::Delivery;
+use crate::wire::{Delivery, Nack};
 
 /// Renews the leases of some deliveries until it is dropped. Created by [`Settler::keep_leased`].
 #[must_use = "the leases are renewed only while the guard lives"]
@@ -115,8 +115,9 @@ impl Settler {
     /// unconfirmed. Does nothing for a plain subscriber.
     ///
     /// # Errors
-    /// The consumer has ended.
+    /// The consumer has ended, or `bad_request` for a delay of more than seven days.
     pub async fn settle(&self, seqs: &[Seq], verdict: Verdict) -> Result<(), Rejection> {
+        verdict.check()?;
         for chunk in seqs.chunks(SETTLE_AT_ONCE) {
             self.queue(|conversation, key| conversation.settle(key, chunk, verdict.clone()))
                 .await?;
@@ -158,7 +159,7 @@ impl Settler {
     /// # Errors
     /// As [`Settler::settle`].
     pub async fn nack(&self, seqs: &[Seq], delay: Duration) -> Result<(), Rejection> {
-        self.settle(seqs, Verdict::Nack { delay_ms: delay.as_millis() as u64 }).await
+        self.settle(seqs, Verdict::Nack { delay_ms: Nack::checked_ms(delay)? }).await
     }
 
     /// Like [`Settler::nack`] for one event, with the reason for `aqueduct jobs` and the dead letter. It
@@ -167,7 +168,7 @@ impl Settler {
     /// # Errors
     /// As [`Settler::settle`].
     pub async fn fail(&self, seq: Seq, delay: Duration, reason: &str) -> Result<(), Rejection> {
-        let verdict = Verdict::Nack { delay_ms: delay.as_millis().try_into().unwrap_or(u64::MAX) };
+        let verdict = Verdict::Nack { delay_ms: Nack::checked_ms(delay)? };
         let fail = |conversation: &mut Conversation, key| {
             conversation.settle(key, &[seq], verdict.clone());
             conversation.add_reason(key, seq, reason);
@@ -193,7 +194,8 @@ impl Settler {
     /// # Errors
     /// As [`Settler::settle`].
     pub async fn snooze(&self, seq: Seq, delay: Duration) -> Result<(), Rejection> {
-        self.queue(|conversation, key| conversation.snooze(key, seq, delay)).await
+        let delay_ms = Nack::checked_ms(delay)?;
+        self.queue(|conversation, key| conversation.snooze(key, seq, delay_ms)).await
     }
 
     /// Moves the events to the dead-letter channel, with `reason`.

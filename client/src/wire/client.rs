@@ -1,5 +1,7 @@
 //! The messages that a client sends on a data connection.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +12,8 @@ use super::leases::{Claim, Hangup, PullLeased, PullNamed, SettleAndPull, TouchDe
 use super::notices::WatchMembers;
 use super::transact::{Transact, TransactIf};
 use crate::types::{
-    LaneId, Lease, Name, Opener, ProxyId, Qos, Seq, SeqRanges, Start, Subscription, limits,
+    Code, LaneId, Lease, Name, Opener, ProxyId, Qos, Rejection, Seq, SeqRanges, Start,
+    Subscription, limits,
 };
 
 messages! {
@@ -278,9 +281,18 @@ impl Nack {
     /// Added to a `delay_ms`, so that no failed attempt is counted.
     const SNOOZE: u64 = 1 << 62;
 
-    /// The `delay_ms` of a snooze.
-    pub(crate) fn snooze(delay: std::time::Duration) -> u64 {
-        Nack::SNOOZE + delay.as_millis().min(limits::NACK_DELAY_MS_MAX.into()) as u64
+    /// The `delay_ms` of a failed attempt. A longer delay is refused, because to cut it would run the job too early.
+    pub(crate) fn checked_ms(delay: Duration) -> Result<u64, Rejection> {
+        let delay_ms = u64::try_from(delay.as_millis()).ok();
+        delay_ms.filter(|ms| *ms <= limits::NACK_DELAY_MS_MAX).ok_or_else(|| {
+            Rejection::new(Code::BadRequest, "a pause can last at most seven days")
+                .hint("publish a job with a delay instead")
+        })
+    }
+
+    /// The `delay_ms` of a snooze, from that of [`Nack::checked_ms`].
+    pub(crate) fn snooze(delay_ms: u64) -> u64 {
+        Nack::SNOOZE + delay_ms
     }
 
     /// The delay in milliseconds, if this is a snooze.

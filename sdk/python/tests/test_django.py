@@ -65,6 +65,8 @@ def act(context: Any, *steps: str) -> Any:
     errors = {"fail": ValueError("no stock"), "give up": GiveUp("never"), "snooze": Snooze(0.01)}
     if step in errors:
         raise errors[step]
+    if step == "snooze for a year":
+        raise Snooze(365 * 86_400)
     if step == "crash":
         os._exit(9)
     if step == "hang":
@@ -738,3 +740,9 @@ def test_each_failure_is_reported_once_within_the_callers_trace(nodes: None) -> 
     assert status == 0
     errors = ["ValueError"] * 3 + ["GiveUp"]
     assert json.loads(output) == [[error, "test_django.act", True] for error in errors]
+
+
+def test_a_task_that_asks_for_too_long_a_pause_fails(both: None) -> None:
+    result = finished(act.enqueue("snooze for a year"))
+    assert (result.status, seen) == ("FAILED", [1])
+    assert "at most seven days" in result.errors[0].traceback

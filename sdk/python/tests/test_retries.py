@@ -8,17 +8,17 @@ import pytest
 from conftest import Cluster, working
 from gateway import Gateway
 
-from aqueduct_client import Client, Delivery, Retry, Snooze, _rules, _suspects
+from aqueduct_client import Client, Delivery, JobFailed, Retry, Snooze, _rules, _suspects
 
 
 @pytest.mark.parametrize(
     ("error", "action", "delay"),
     [
-        (Retry(1e9), "nack", {"delay_ms": 604_800_000}),
+        (Retry(604_800), "nack", {"delay_ms": 604_800_000}),
         (KeyError(), "nack", {"back_off": True}),
         (Snooze(900), "snooze", {"delay_ms": 900_000}),
     ],
-    ids=["a retry within a week", "the leader's backoff", "a snooze"],
+    ids=["the longest retry", "the leader's backoff", "a snooze"],
 )
 def test_the_error_of_a_handler_decides_the_delay(
     cluster: Cluster, channel: str, error: Exception, action: str, delay: dict[str, int]
@@ -34,6 +34,21 @@ def test_the_error_of_a_handler_decides_the_delay(
     bodies = [json.loads(body) for path, body in gateway.requests if path.endswith("/settle")]
     sent = next(body for body in bodies if action in body)
     assert {name: sent[name] for name in ("delay_ms", "back_off") if name in sent} == delay
+
+
+@pytest.mark.parametrize("error", [Retry(604_801), Snooze(float("inf"))], ids=["retry", "snooze"])
+def test_a_job_that_asks_for_too_long_a_pause_is_given_up(
+    client: Client, channel: str, error: Exception
+) -> None:
+    def handle(_: Delivery) -> None:
+        raise error
+
+    queue = client.queue(f"{channel}.jobs", keep_results="1h")
+    job = queue.enqueue(1)
+    queue.work(handle, until_empty=True)
+    with pytest.raises(JobFailed, match="at most seven days"):
+        queue.result(job)
+    assert queue.status(job).attempts == 1
 
 
 @pytest.mark.parametrize("hung", ["other", "suspect"])

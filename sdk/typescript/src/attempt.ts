@@ -47,8 +47,17 @@ const NO_RESULTS = {
 
 function ofThrown(value: unknown): Handled {
   if (value instanceof GiveUp) return { ending: "give_up", value };
-  if (value instanceof Retry) return { ending: "retry", value };
-  return { ending: value instanceof Snooze ? "snooze" : "error", value };
+  if (!(value instanceof Retry || value instanceof Snooze)) return { ending: "error", value };
+  if (value.afterMs > DELAY_MS_MAX) {
+    // Any other verdict would run the job too early.
+    const reason = "a pause can last at most seven days; publish a job with a delay instead";
+    return { ending: "give_up", value: new GiveUp(reason, { cause: value }) };
+  }
+  return { ending: value instanceof Retry ? "retry" : "snooze", value };
+}
+
+function delayMs({ afterMs }: Retry | Snooze): number {
+  return Math.round(Math.max(Number(afterMs) || 1, 1));
 }
 
 /** Runs a job in a context of its own, in which its failure is logged and reported. */
@@ -199,10 +208,10 @@ export class Attempt {
       case "give_up":
         return this.#giveUp(value as GiveUp);
       case "snooze":
-        return { action: "snooze", delay_ms: this.#delayMs(value as Snooze) };
+        return { action: "snooze", delay_ms: delayMs(value as Snooze) };
       case "retry":
         failSpan(value);
-        return { action: "nack", delay_ms: this.#delayMs(value as Retry), reason: "the handler asked for a retry" };
+        return { action: "nack", delay_ms: delayMs(value as Retry), reason: "the handler asked for a retry" };
       default:
         return this.#fail(value);
     }
@@ -212,12 +221,6 @@ export class Attempt {
     this.#log(`event ${this.#fields.seq} is given up: ${JSON.stringify(thrown.message)}`);
     this.#report(thrown);
     return { action: "give_up", reason: asReason(thrown.message) || undefined, stack_trace: stackTrace(thrown) };
-  }
-
-  #delayMs(thrown: Retry | Snooze): number {
-    const afterMs = Number(thrown.afterMs) || 1;
-    if (afterMs > DELAY_MS_MAX) this.#log(`event ${this.#fields.seq} comes again in seven days, the longest delay`);
-    return Math.round(Math.min(Math.max(afterMs, 1), DELAY_MS_MAX));
   }
 
   #fail(thrown: unknown): Verdict {

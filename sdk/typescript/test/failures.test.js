@@ -100,7 +100,7 @@ test("the error of a handler decides the delay", async (context) => {
     "p",
     ({ data }) => {
       if (data === 2) stop.abort();
-      throw [new Snooze(900_000), new Retry(1e12), new Error()][data];
+      throw [new Snooze(900_000), new Retry(604_800_000), new Error()][data];
     },
     { signal: stop.signal },
   );
@@ -111,6 +111,18 @@ test("the error of a handler decides the delay", async (context) => {
     new Set(delays),
     new Set(["snooze 900000 undefined", "nack 604800000 undefined", "nack undefined true"]),
   );
+});
+
+test("a job that asks for too long a pause is given up", async () => {
+  const { client, channel } = await setUp();
+  const queue = client.queue(`${channel}.jobs`, { keepResults: "1h" });
+  const jobs = await queue.enqueueBatch(events([0, 1]));
+  const thrown = [new Retry(604_800_001), new Snooze(Infinity)];
+  await queue.work(({ data }) => Promise.reject(thrown[data]), { untilEmpty: true });
+  for (const job of jobs) {
+    await assert.rejects(queue.result(job), { name: "JobFailed", reason: /at most seven days/ });
+    assert.equal((await queue.status(job)).attempts, 1);
+  }
 });
 
 test("an endless answer fails its attempt", async (context) => {

@@ -257,9 +257,9 @@ impl Conversation {
     }
 
     /// Puts a job off without a failed attempt.
-    pub(super) fn snooze(&mut self, key: Key, seq: Seq, delay: Duration) {
+    pub(super) fn snooze(&mut self, key: Key, seq: Seq, delay_ms: u64) {
         if let Some(consumer) = self.consumers.get_mut(&key) {
-            consumer.special_nack(seq, Nack::snooze(delay), &mut self.last_batch);
+            consumer.special_nack(seq, Nack::snooze(delay_ms), &mut self.last_batch);
         }
     }
 

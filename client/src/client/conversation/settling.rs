@@ -28,6 +28,14 @@ pub enum Verdict {
     Touch,
 }
 
+impl Verdict {
+    /// Refuses a delay that is too long. The message gives other meanings to some such values.
+    pub(in crate::client) fn check(&self) -> Result<(), Rejection> {
+        let Verdict::Nack { delay_ms } = self else { return Ok(()) };
+        Nack::checked_ms(Duration::from_millis(*delay_ms)).map(drop)
+    }
+}
+
 /// Running counts of a consumer's verdicts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Settlements {
@@ -194,10 +202,7 @@ impl Settling {
     }
 
     /// Gives a verdict on deliveries. Ignored as long as there is no durable proxy.
-    pub fn settle(&mut self, seqs: &[Seq], mut verdict: Verdict, batch: &mut u64) {
-        if let Verdict::Nack { delay_ms } = &mut verdict {
-            *delay_ms = limits::NACK_DELAY_MS_MAX.min(*delay_ms);
-        }
+    pub fn settle(&mut self, seqs: &[Seq], verdict: Verdict, batch: &mut u64) {
         self.gather(seqs, verdict, batch);
     }
 

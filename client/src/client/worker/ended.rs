@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::client::{LeaseGuard, Settler, Verdict};
 use crate::types::Seq;
 
-/// What is to become of a job's event.
+/// What is to become of a job's event. `JobError` has checked the delays.
 pub enum Ending {
     Ack,
     Release,
@@ -48,12 +48,12 @@ impl Drop for Ended {
             Ending::Ack => conversation.settle(key, &[seq], Verdict::Ack),
             Ending::Release => conversation.release_pulled(key, &[seq]),
             Ending::Retry(delay) => {
-                let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX).max(1);
+                let delay_ms = (delay.as_millis() as u64).max(1);
                 let reason = format!("the handler asked for a retry in {delay:?}");
                 conversation.settle(key, &[seq], Verdict::Nack { delay_ms });
                 conversation.add_reason(key, seq, &reason);
             }
-            Ending::Snooze(delay) => conversation.snooze(key, seq, *delay),
+            Ending::Snooze(delay) => conversation.snooze(key, seq, delay.as_millis() as u64),
             Ending::GiveUp { reason } => {
                 conversation.settle(key, &[seq], Verdict::Terminate { reason: reason.clone() });
             }

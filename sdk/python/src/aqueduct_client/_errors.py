@@ -6,6 +6,9 @@ from concurrent.futures import CancelledError
 from datetime import timedelta
 from typing import Any
 
+# The API's limit for `Retry` and `Snooze`, in seconds.
+PAUSE_MAX = 7 * 86_400
+
 
 class AqueductError(Exception):
     """A request was refused, or could not be completed."""
@@ -89,6 +92,15 @@ class Snooze(Exception):
     def __init__(self, after: float | timedelta) -> None:
         super().__init__(after)
         self.after = seconds(after)
+
+
+def obeyable(error: BaseException) -> BaseException:
+    """Gives a job up whose pause is too long, because any other verdict would run it too early."""
+    if not isinstance(error, (Retry, Snooze)) or error.after <= PAUSE_MAX:
+        return error
+    refusal = GiveUp("a pause can last at most seven days; publish a job with a delay instead")
+    refusal.__cause__ = error
+    return refusal.with_traceback(error.__traceback__)
 
 
 def seconds(duration: float | timedelta) -> float:

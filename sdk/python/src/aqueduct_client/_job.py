@@ -11,7 +11,7 @@ from logging import ERROR
 from typing import Any, Protocol
 
 from . import _rules
-from ._errors import GiveUp, Retry, Snooze
+from ._errors import GiveUp, Retry, Snooze, obeyable
 from ._events import IN_HANDLER, Delivery, Outbox
 from ._handlers import Handler
 from ._leases import ACK, Leases, Verdict
@@ -20,8 +20,7 @@ from ._results import JobName
 from ._stack_trace import stack_trace
 from ._telemetry import JobSpan, error_scope, is_in_use, report
 
-# The API's limits.
-DELAY_MS_MAX = 604_800_000
+# The API's limit.
 REASON_MAX = 1024
 
 
@@ -38,10 +37,8 @@ def describe_error(error: BaseException) -> str:
     return type(error).__name__
 
 
-def _delay_ms(after: float, seq: int) -> int:
-    if 1000 * after > DELAY_MS_MAX:
-        log.warning("event %d comes again in seven days, the longest delay", seq)
-    return round(min(max(1000 * after, 1), DELAY_MS_MAX))
+def _delay_ms(after: float) -> int:
+    return round(max(1000 * after, 1))
 
 
 def _ending(error: BaseException | None) -> str:
@@ -150,8 +147,9 @@ class Job:
     def verdict(self, error: BaseException) -> Verdict:
         """Reports the job's error, and returns what is to become of its event."""
         seq = self.delivery.seq
+        error = obeyable(error)
         if isinstance(error, Snooze):
-            return Verdict("snooze", _delay_ms(error.after, seq))
+            return Verdict("snooze", _delay_ms(error.after))
         self.span.fail(error, describe_error(error))
         trace = stack_trace(error)
         if isinstance(error, GiveUp):
@@ -160,7 +158,7 @@ class Job:
         if isinstance(error, Retry):
             cause = error.__cause__ or (None if error.__suppress_context__ else error.__context__)
             reason = "the handler asked for a retry" if cause is None else describe_error(cause)
-            return Verdict("nack", _delay_ms(error.after, seq), reason, stack_trace=trace)
+            return Verdict("nack", _delay_ms(error.after), reason, stack_trace=trace)
         self.log(ERROR, error, "delivery %d of event %d has failed", self.delivery.delivery, seq)
         return self.failed(describe_error(error))._replace(stack_trace=trace)
 

@@ -16,7 +16,7 @@ from django.db import connections
 from django.dispatch import Signal
 
 from .. import _rules
-from .._errors import AqueductError, GiveUp, Snooze
+from .._errors import AqueductError, GiveUp, Snooze, obeyable
 from .._events import Delivery
 from .._nodes import log
 from .._signals import on_signal
@@ -154,7 +154,8 @@ class Worker:
             # An async task's queries come back to this thread, whose connections we give back.
             value = result.task.call(*context, *result.args, **result.kwargs)
             value = to_json(value)
-        except BaseException as error:
+        except BaseException as raised:
+            error = obeyable(raised)
             ending = (
                 "has snoozed" if isinstance(error, Snooze) else f"has raised {type(error).__name__}"
             )
