@@ -23,6 +23,7 @@ from conftest import SOON, Cluster, python
 from django.apps import apps
 from django.conf import settings
 from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
 from django.db import DatabaseError, connections, transaction
 from django.db.models.signals import post_delete, post_save
@@ -293,19 +294,16 @@ def test_a_refused_task_stays_and_blocks_no_other(
 
 
 @on_one_database
-def test_a_task_follows_the_transaction_of_another_database(
-    database: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for is_rolled_back in (True, False):
-        with outage(), transaction.atomic():
-            echo.enqueue(is_rolled_back)
-            assert not rows()
-            transaction.set_rollback(is_rolled_back)
-    monkeypatch.setattr(_outbox.Outbox, "_store", lambda *_: 1 / 0)
-    with transaction.atomic():
-        echo.enqueue("without a row")
+def test_a_transaction_on_another_database_needs_an_outbox_there(database: Any) -> None:
+    advice = f"Set OUTBOX to {SHOP!r}"
+    refused = pytest.raises(ImproperlyConfigured, match=advice)
+    with options(OUTBOX=None), refused, transaction.atomic(SHOP):
+        echo.enqueue("refused")
+    with transaction.atomic(SHOP):
+        echo.enqueue("as advised")
+        assert rows().count() == 1
     work()
-    assert seen == ["without a row", False]
+    assert seen == ["as advised"]
 
 
 def test_without_autocommit_a_worker_sends_what_was_committed(database: Any) -> None:

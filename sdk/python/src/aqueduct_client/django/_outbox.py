@@ -77,9 +77,14 @@ class Outbox:
             send = partial(self._send_own, self._store(record))
             _commit.hold(record, client, databases, send)
         elif databases:
-            # A row that was stored now would outlive a rollback of the other databases.
-            direct = self._backend._direct_send(record)
-            _commit.hold(record, client, databases, partial(self._store_late, record, direct))
+            # A row stored now would outlive a rollback, and one stored later could be lost.
+            other = databases[0].alias
+            raise ImproperlyConfigured(
+                f"TASKS[{self._backend.alias!r}]: the task {record.path} is enqueued within a "
+                f"transaction on the database {other!r}, but the outbox is in {self.database!r}, "
+                f"so a crash could lose it. Set OUTBOX to {other!r} and run `manage.py migrate "
+                f"--database {other}`, or give the task a second backend with that OUTBOX"
+            )
         else:
             _commit.send_within_test(client)
             self._send_own(self._store(record))
@@ -130,15 +135,6 @@ class Outbox:
         # `save` would call the receivers of `post_save`, which may enqueue a task in turn.
         self._rows().bulk_create([row])
         return row
-
-    def _store_late(self, record: Record, send_directly: Callable[[], None]) -> None:
-        try:
-            row = self._store(record)
-        except Exception:
-            log.exception("the outbox could not store task %s (id %s)", record.path, record.id)
-            send_directly()
-        else:
-            self._send_own(row)
 
     def _send_own(self, row: OutboxTask) -> None:
         """It never raises, because the task is safe, and the caller's other callbacks must run."""
