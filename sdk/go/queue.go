@@ -62,14 +62,14 @@ func NewQueue[T any](ctx context.Context, client *Client, name string, options *
 			qos: QoS{"keep_last": true, "keep_last_age": o.KeepResults}, defaults: QoS{"history_events": 0},
 		})
 	}
-	if e := q.ensure(ctx, client.call, false); e != nil {
+	if e := q.ensure(ctx, client.call, q.parts, false); e != nil {
 		return nil, e
 	}
 	return q, nil
 }
 
-func (q *Queue[T]) ensure(ctx context.Context, call caller, isWorker bool) *Error {
-	for _, p := range q.parts {
+func (q *Queue[T]) ensure(ctx context.Context, call caller, parts []queuePart, isWorker bool) *Error {
+	for _, p := range parts {
 		_, e := call.report(ctx, p.report)
 		if e.has(403) {
 			continue // The user may still have the right for its own call, which otherwise says what is lacking.
@@ -144,7 +144,7 @@ func guarded[T, R any](ctx context.Context, q *Queue[T], call func() (R, error))
 	if !errors.As(err, &e) || e.Code != "unknown_channel" || e.isUnknown {
 		return result, err
 	}
-	if e := q.ensure(ctx, q.client.call, false); e != nil {
+	if e := q.ensure(ctx, q.client.call, q.parts, false); e != nil {
 		return result, e
 	}
 	return call()
@@ -176,10 +176,13 @@ func (q *Queue[T]) Work(ctx context.Context, handler Handler[T], options *WorkOp
 	o := *or(options, &WorkOptions{})
 	o.StopTimeout = or(o.StopTimeout, queueStopTimeout)
 	w := &worker{client: q.client, channel: q.name, proxy: queueProxy, handle: handler.run, isOfQueue: true}
-	e := q.ensure(ctx, q.client.insist, true)
+	e := q.ensure(ctx, q.client.insist, q.parts, true)
 	if e == nil && q.results != "" {
 		e = w.keepResults(ctx)
 		defer w.results.cancel(nil)
+		w.results.restore = func(ctx context.Context) *Error {
+			return q.ensure(ctx, q.client.insist, q.parts[len(q.parts)-1:], false)
+		}
 	}
 	if ctx.Err() != nil {
 		return nil

@@ -71,6 +71,38 @@ func TestAJobThatAsksForTooLongAPauseIsGivenUp(t *testing.T) {
 	}
 }
 
+func TestAWorkerCreatesItsRemovedChannelOfResultsAgainOrElseEnds(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[int](r, nil)
+	remove := func(_ context.Context, job *Job[int]) error {
+		r.remove(channelPath(r.name + ".results"))
+		job.SetResult(job.Attempt)
+		return nil
+	}
+	first := must(q.Enqueue(r.ctx, 1, nil))
+	check(q.Work(r.ctx, remove, &WorkOptions{UntilEmpty: true}))
+	var attempt int
+	check(q.Result(r.ctx, first, &attempt))
+	equal(t, attempt, 1)
+
+	user := &newUser{}
+	rights := object{"name": r.name, "consume": []string{r.name}, "publish": []string{r.name + ".results"}}
+	check(r.call(r.ctx, request{method: "POST", path: "/v1/users", body: jsonOf(rights), into: user}).orNil())
+	limited := connect(t, func(c *Config) { c.Token = user.Token })
+	limited.name = r.name
+	must(q.Enqueue(r.ctx, 2, nil))
+	says(t, queueOf[int](limited, nil).Work(r.ctx, remove, nil), "was removed")
+	equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 1})
+}
+
+type newUser struct {
+	warned
+	Token string
+}
+
+func (u *newUser) isOfNode() bool { return u.Token != "" }
+
 func TestAPanicHasAStackTrace(t *testing.T) {
 	t.Parallel()
 	r := connect(t)

@@ -24,6 +24,8 @@ type resultWriter struct {
 	tasks    sync.WaitGroup
 	places   chan struct{}
 	explains chan struct{}
+	// restore creates the channel again. It is nil unless the program has asked for results.
+	restore func(context.Context) *Error
 }
 
 func newResultWriter(client *Client, channel string) *resultWriter {

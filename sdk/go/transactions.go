@@ -39,6 +39,7 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 	}
 	wasReplaced := false
 	wasFull := false
+	wasRestored := false
 	for {
 		s := &step{t, slices.Clip(out.events), result != nil}
 		if s.hasResult {
@@ -56,6 +57,19 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 			w.client.log.Warn("a job is no longer this worker's", w.fields(t, "reason", e.Message)...)
 		case !e.isFinal && !e.has(429) || e.isUnknown || e.Status == 0:
 			w.client.log.Error("a job could not be settled, and may run again", w.fields(t, "error", e)...)
+		case s.isResultRefused(e) && e.Code == "unknown_channel" && t.results.restore != nil:
+			removed := fmt.Sprintf("the channel of results '%s' was removed", t.results.channel)
+			if wasRestored {
+				hint := "create it again with keep_last, or run the worker without KeepResults"
+				w.fail(&Error{Code: e.Code, Status: e.Status, Message: removed, Hint: hint})
+				return verdict{action: "release"}
+			}
+			wasRestored = true
+			w.client.warn(removed, "hint", "creating it again, because of KeepResults")
+			if e := t.results.restore(w.settling); e != nil {
+				w.client.warn(t.results.channel+" cannot be created", "error", e)
+			}
+			continue
 		case s.isResultRefused(e) && (e.has(400, 413) || e.Code == "unknown_channel"): // No further run could store it.
 			if e.has(400, 413) && !wasReplaced {
 				wasReplaced = true

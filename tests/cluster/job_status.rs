@@ -48,6 +48,40 @@ async fn work(queue: &Queue) {
     tokio::time::timeout(SOON, worked).await.unwrap().unwrap();
 }
 
+#[tokio::test]
+async fn a_worker_creates_its_removed_channel_of_results_again_or_else_ends() {
+    let cluster = secured_cluster(1, "").await;
+    let own = queue(&cluster, CLIENT_TOKEN, with_results()).await;
+    let token = cluster.add_user("worker", &["--consume", "q", "--publish", "q.results"]).await;
+    let limited = queue(&cluster, &token, with_results()).await;
+    let work_through_a_removal = async |queue: &Queue| {
+        let (started, mut starts) = mpsc::unbounded_channel();
+        let handle = move |job: Job| {
+            let (end, may_end) = tokio::sync::oneshot::channel::<()>();
+            started.send(end).unwrap();
+            async move {
+                may_end.await?;
+                Ok::<_, JobError>(job.delivery.delivery)
+            }
+        };
+        let worked = queue.worker().until_empty().run_handlers(Handlers::new().otherwise(handle));
+        let remove = async {
+            let end = starts.recv().await.unwrap();
+            cluster.lines(&["channel", "rm", "q.results", "--yes"]).await;
+            end.send(()).unwrap();
+        };
+        tokio::time::timeout(SOON, futures::future::join(worked, remove)).await.unwrap().0
+    };
+
+    own.enqueue(&job("a", 1)).await.unwrap();
+    work_through_a_removal(&own).await.unwrap();
+    assert_eq!(own.result::<u32>("a", SOON).await.unwrap(), 1);
+
+    own.enqueue(&job("b", 2)).await.unwrap();
+    assert_eq!(work_through_a_removal(&limited).await.unwrap_err().code, Code::UnknownChannel);
+    assert_eq!(own.backlog().await.unwrap().ready, 1);
+}
+
 /// A queue with results, whose channel keeps no event that has been settled.
 async fn queue_without_history(cluster: &Cluster) -> Queue {
     let queue = queue(cluster, "", with_results().channel_qos("history_events", 0)).await;

@@ -27,7 +27,7 @@ pub use self::handlers::Handlers;
 use self::interrupts::Interrupts;
 use self::results::Lookout;
 #[cfg(feature = "admin")]
-pub(super) use self::results::{Find, Results};
+pub(super) use self::results::{Find, Restore, Results};
 pub(super) use self::results::{Found, Progress, QueueHooks};
 use self::rules::{JOB_TIMEOUT, Limits, Step, WAIT};
 use self::running::Running;
@@ -58,7 +58,7 @@ type IsEmpty = Box<dyn Fn() -> BoxFuture<'static, Result<bool, Rejection>> + Sen
 /// | returns [`JobError::retry`] | comes again after that time |
 /// | returns [`JobError::snooze`] | comes again after that time, without a failed attempt |
 /// | returns [`JobError::give_up`] | becomes a dead letter |
-/// | returns another error, panics or times out | comes again after the proxy's `redelivery_delay` and `redelivery_delay_max`. Without them, the delay doubles from 1 s to 60 s |
+/// | returns another error, panics or times out | comes again after the proxy's `redelivery_delay` and `redelivery_delay_max`. By default, the delay doubles from a second to an hour |
 ///
 /// A handler that is [interrupted](Job::cancelled) acknowledges nothing, whatever it returns.
 ///
@@ -154,7 +154,8 @@ impl Worker {
     /// handler returns is stored together with the job's acknowledgement.
     ///
     /// # Errors
-    /// As [`Worker::run`], and `not_allowed` if the worker may not publish its results.
+    /// As [`Worker::run`], and `not_allowed` if the worker may not publish its results. With `keep_results`, also
+    /// `unknown_channel` if their channel was removed, and the worker cannot create it again.
     pub async fn run_handlers(mut self, handlers: Handlers) -> Result<(), Rejection> {
         if handlers.is_empty() {
             return Err(Rejection::new(Code::BadRequest, "the worker has no handler")
@@ -182,6 +183,7 @@ impl Worker {
             interrupts: Arc::new(Interrupts::new(self.limits)),
             is_queue,
             results,
+            fault: OnceLock::new(),
             trace: self.trace.clone(),
             patience: self.options.deadline,
         });
@@ -212,6 +214,9 @@ impl Worker {
         let mut verdicts: Vec<Ended> = Vec::new();
         let mut unstarted: Vec<Seq> = Vec::new();
         let ended = loop {
+            if let Some(fault) = attempts.fault.get() {
+                break Err(fault.clone());
+            }
             let now = Instant::now();
             let turn = running.turn(suspect.as_ref().map(|(seq, _)| *seq), now);
             if suspect.is_some() || !turn.may_pull {

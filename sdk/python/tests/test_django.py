@@ -746,3 +746,16 @@ def test_a_task_that_asks_for_too_long_a_pause_fails(both: None) -> None:
     result = finished(act.enqueue("snooze for a year"))
     assert (result.status, seen) == ("FAILED", [1])
     assert "at most seven days" in result.errors[0].traceback
+
+
+def test_a_removed_channel_of_results_is_created_again(nodes: None, cluster: Cluster) -> None:
+    first = echo.enqueue(1)
+    cluster.api("DELETE", channel_of("_results"))
+    second = echo.enqueue(2)
+
+    def remove(**_: Any) -> None:
+        if seen == [1]:
+            cluster.api("DELETE", channel_of("_results"))
+
+    signals.task_finished.connect(remove)
+    assert [finished(result).return_value for result in (first, second)] == seen == [1, 2]

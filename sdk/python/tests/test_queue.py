@@ -440,7 +440,40 @@ def test_a_job_waits_with_its_lease_for_room_for_its_result(
     assert (len(ran), [queue.result(job) for job in jobs]) == (2, [0, 1])
 
 
-def test_a_removed_channel_of_results_stops_no_job(
+def test_a_worker_with_keep_results_creates_their_removed_channel_again(
+    cluster: Cluster, client: Client, name: str
+) -> None:
+    queue = client.queue(name, keep_results="1d")
+    job = queue.enqueue(1)
+
+    def handle(job: Delivery) -> int:
+        cluster.api("DELETE", f"{name}.results")
+        return job.delivery
+
+    queue.work(handle, until_empty=True)
+    assert queue.result(job) == 1
+
+
+@pytest.mark.parametrize("lacks", ["the right", "a queue"])
+def test_a_worker_that_cannot_create_its_channel_of_results_again_ends_and_gives_the_job_back(
+    cluster: Cluster, client: Client, name: str, lacks: str
+) -> None:
+    queue = client.queue(name, keep_results="1d")
+    job = queue.enqueue(1)
+
+    def handle(_: Delivery) -> None:
+        cluster.api("DELETE", f"{name}.results")
+
+    user = cluster.user(consume=[name], publish=[f"{name}.results"])
+    with user, pytest.raises(AqueductError, match="was removed"):
+        if lacks == "the right":
+            user.queue(name, keep_results="1d").work(handle)
+        else:
+            client.work(name, "workers", handle, results=f"{name}.results")
+    assert (queue.backlog().ready, queue.status(job).attempts) == (1, 0)
+
+
+def test_a_removed_channel_of_results_stops_no_worker_that_has_only_found_it(
     cluster: Cluster, client: Client, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     queue = client.queue(f"{name}.jobs", keep_results="1d")
@@ -459,7 +492,7 @@ def test_a_removed_channel_of_results_stops_no_job(
         if job.seq % 2:
             job.publish(receipts.name, job.seq)
 
-    queue.work(handle, until_empty=True)
+    client.queue(queue.name).work(handle, until_empty=True)
     assert (ran, receipts.backlog().ready) == (list(range(1, 21)), 8)
     assert 1 <= caplog.text.count("acknowledged without its result") <= 2
     assert "failure could not be stored" in caplog.text

@@ -112,6 +112,11 @@ export class QueueSetup {
     for (const part of this.#parts) await this.#ensurePart(send, part, isWorker);
   }
 
+  /** Creates only the channel of results, if the queue keeps them. */
+  async ensureResults(send: Send): Promise<void> {
+    for (const part of this.#parts) if (part.isOptional) await this.#ensurePart(send, part, false);
+  }
+
   async #ensurePart(send: Send, part: Part, isWorker: boolean): Promise<void> {
     const unseen = await refusalOf(send(reportRequest(part.report)), 403, 404);
     // The user may still have the right for its own call, which otherwise says what is lacking.

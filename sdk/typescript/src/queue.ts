@@ -3,7 +3,7 @@
 import { proxyPath } from "./addresses.js";
 import { distinctText, given } from "./arguments.js";
 import { call } from "./calls.js";
-import { AqueductError, OutcomeUnknown, Snooze } from "./errors.js";
+import { AqueductError, describe, OutcomeUnknown, Snooze } from "./errors.js";
 import type { Accepted, EventOptions, Job, NewEvent, QueueJob } from "./events.js";
 import { handleOf, type Handle } from "./handles.js";
 import type { Nodes, Send } from "./nodes.js";
@@ -124,7 +124,11 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
     await this.#backend.work(
       [this.name, QUEUE.proxy, handler as WorkSource[2]],
       { interrupt: true, stopTimeoutMs, ...given(options, WORK_OPTIONS), results: this.#setup.results },
-      { prepare: (stop) => this.#prepare(stop), onUnknownType: (job) => this.#snoozeUnknown(job) },
+      {
+        prepare: (stop) => this.#prepare(stop),
+        restoreResults: (stop) => this.#restoreResults(stop),
+        onUnknownType: (job) => this.#snoozeUnknown(job),
+      },
     );
   }
 
@@ -186,6 +190,22 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
       );
     } catch (error) {
       if (!stop.aborted) throw error;
+    }
+  }
+
+  async #restoreResults(stop: AbortSignal): Promise<void> {
+    const { nodes } = this.#backend;
+    const channel = this.#results();
+    nodes.log.warn({
+      message: `the channel of results '${channel}' was removed`,
+      hint: "creating it again, because of keepResults",
+    });
+    // A stopping worker still tries, for as long as any other call.
+    const send: Send = (request) => call(nodes, request, stop.aborted ? {} : { signal: stop, isEndless: true });
+    try {
+      await this.#setup.ensureResults(send);
+    } catch (error) {
+      nodes.log.warn({ message: `'${channel}' cannot be created`, hint: describe(error) });
     }
   }
 

@@ -33,6 +33,10 @@ function optionsOf(type: string, { id, channel, seq }: JobFields): EventOptions 
   };
 }
 
+function isRemoved(refusal?: Refusal): boolean {
+  return refusal?.isOfResult === true && refusal.problem.code === "unknown_channel";
+}
+
 /** Writes to the channel of results of one worker. */
 export class ResultWriter {
   readonly #background = new Background();
@@ -43,6 +47,8 @@ export class ResultWriter {
     private readonly publisher: Publisher,
     private readonly channel: string,
     private readonly toJson?: ToJson,
+    /** Is set if the program has asked for results. It tries to create their channel again. */
+    private readonly restore?: () => Promise<void>,
   ) {}
 
   /** Refuses a user who may not store them, and a channel that would not keep them. */
@@ -61,7 +67,8 @@ export class ResultWriter {
 
   /**
    * Has `commit` acknowledge a job with its value, or else with a failure that says why no run could store that.
-   * It has neither only if the channel was removed, or refuses that failure too. Resolves with any other refusal.
+   * It has neither only if the channel refuses that failure too, or was only found and has been removed.
+   * Resolves with any other refusal. Throws if a channel that the program has asked for stays removed.
    */
   async commit(
     job: JobFields,
@@ -73,13 +80,25 @@ export class ResultWriter {
       const message = `a job with a result can publish at most ${EVENTS_MAX - 1} events`;
       return { problem: { code: "bad_request", message, hint: "split it" }, isFinal: true, mayHaveEffect: false };
     }
-    let refusal = await commit(this.#encodeResult(job, value, followUps));
+    let refusal = await this.#store(this.#encodeResult(job, value, followUps), commit);
     if (refusal?.isOfResult && isBadEvent(refusal)) {
-      refusal = await commit(this.#encodeUnstorable(job, new AqueductError(refusal.problem, refusal.status)));
+      const failure = this.#encodeUnstorable(job, new AqueductError(refusal.problem, refusal.status));
+      refusal = await this.#store(failure, commit);
     }
-    if (!refusal?.isOfResult || !(isBadEvent(refusal) || refusal.problem.code === "unknown_channel")) return refusal;
+    if (!refusal?.isOfResult || !(isBadEvent(refusal) || isRemoved(refusal))) return refusal;
     this.nodes.log.warn({ message: `jobs end without a result in '${this.channel}'`, hint: refusal.problem.message });
     return await commit();
+  }
+
+  async #store(event: string, commit: (result: string) => Promise<Refusal | undefined>): Promise<Refusal | undefined> {
+    let refusal = await commit(event);
+    if (!this.restore || !isRemoved(refusal)) return refusal;
+    await this.restore();
+    refusal = await commit(event);
+    if (!isRemoved(refusal)) return refusal;
+    const message = `the channel of results '${this.channel}' was removed`;
+    const hint = "create it again with keep_last, or run the worker without results";
+    throw new AqueductError({ code: "unknown_channel", message, hint }, 404);
   }
 
   #encodeResult(job: JobFields, value: unknown, followUps: string[]): string {

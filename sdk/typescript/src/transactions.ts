@@ -181,8 +181,9 @@ export class Steps {
 
   async #send(steps: Queued[]): Promise<void> {
     const refusal = await this.#call(steps);
-    // A channel that takes no result at all refuses those of the other steps too.
-    const isOfAll = refusal?.isOfResult && !isBadEvent(refusal) && steps.every((step) => step.hasResult);
+    // A channel that takes no result at all refuses those of its queue's other steps too.
+    const isAlike = (step: Step) => step.hasResult && step.ack.channel === steps[0].ack.channel;
+    const isOfAll = refusal?.isOfResult && !isBadEvent(refusal) && steps.every(isAlike);
     if (!refusal || isOfAll || steps.length === 1) return steps.forEach((step) => step.finish(refusal));
     // New ids are safe, because only one transaction can acknowledge an event.
     const middle = Math.ceil(steps.length / 2);

@@ -23,6 +23,8 @@ import { readWorkOptions, type ReadWorkOptions, type WorkOptions, type WorkSourc
 export interface QueueHooks {
   /** Runs before the first request. */
   prepare(stop: AbortSignal): Promise<void>;
+  /** Tries to create the channel of results again. */
+  restoreResults(stop: AbortSignal): Promise<void>;
   /** Gets a job that has no handler. Unless it throws, the attempt fails. */
   onUnknownType(job: Job): void;
 }
@@ -111,7 +113,8 @@ export class Worker {
     if (listed.some(([channel]) => channel === results))
       throw new TypeError("results need a channel of their own, or each would be taken for a job");
     if (results !== undefined) {
-      const writer = new ResultWriter(nodes, publisher, results, toJson);
+      const restore = async () => await hooks?.restoreResults(this.#stop.signal);
+      const writer = new ResultWriter(nodes, publisher, results, toJson, restore);
       this.#sources.forEach((source) => (source.results = writer));
     }
     this.#suspects = new Suspects(nodes.log);

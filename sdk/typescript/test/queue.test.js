@@ -491,10 +491,21 @@ testIn(
       ],
     );
     await queue.enqueue(5);
-    await queue.work((job) => (job.publish(next.name, 1), api("DELETE", `${name}.results`)), drain);
+    await client.queue(name).work((job) => (job.publish(next.name, 1), api("DELETE", `${name}.results`)), drain);
     assert.deepEqual([(await next.backlog()).ready, count(logged, /end without a result/)], [5, 1]);
   },
 );
+
+testIn([CLUSTER], "a worker creates its removed channel of results again, or else ends", async ({ client, name }) => {
+  const queue = client.queue(name, KEEP);
+  const remove = async ({ delivery }) => (await api("DELETE", `${name}.results`), delivery);
+  const first = await queue.enqueue(1);
+  await queue.work(remove, drain);
+  assert.equal(await queue.result(first), 1);
+  const second = await queue.enqueue(2);
+  await assert.rejects(client.work(name, "workers", remove, { results: `${name}.results` }), /was removed/);
+  assert.deepEqual([(await queue.backlog()).ready, (await queue.status(second)).attempts], [1, 0]);
+});
 
 testIn([CLUSTER], "a queue that a quota leaves incomplete takes no job", async ({ client, name }) => {
   await api("PUT", `/v1/quotas/${name}`, JSON.stringify({ channels: [`${name}*`], max_channels: 1 }), 201);

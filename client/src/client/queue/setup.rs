@@ -97,18 +97,28 @@ impl QueueOptions {
         role: Role,
     ) -> Result<(), AdminError> {
         self.qos.iter().chain(&self.channel_qos).try_for_each(check_unit)?;
-        let of_channel = |channel: &Name| Target::Channel { channel: channel.clone() };
-        self.ensure_part(admin, of_channel(channel), &[], &self.channel_qos, role).await?;
+        let target = Target::Channel { channel: channel.clone() };
+        self.ensure_part(admin, target, &[], &self.channel_qos, role).await?;
         // A proxy's own default would hide what the caller has given for the channel.
         let defaults =
             PROXY_QOS.into_iter().filter(|(name, _)| !self.channel_qos.contains_key(*name));
         let target = Target::Proxy { channel: channel.clone(), proxy: proxy.clone() };
         self.ensure_part(admin, target, &Vec::from_iter(defaults), &self.qos, role).await?;
+        self.ensure_results(admin, results, role).await
+    }
+
+    /// Creates only the channel of results, if the queue keeps them.
+    pub(super) async fn ensure_results(
+        &self,
+        admin: &Admin,
+        results: Option<&Name>,
+        role: Role,
+    ) -> Result<(), AdminError> {
         let Some((results, age)) = results.zip(self.keep_results) else { return Ok(()) };
         let age = format!("{}ms", age.as_micros().div_ceil(1000));
         let given =
             QosSpec::from([("keep_last".into(), "true".into()), ("keep_last_age".into(), age)]);
-        let target = of_channel(results);
+        let target = Target::Channel { channel: results.clone() };
         match self
             .ensure_part(admin, target.clone(), &[("history_events", "0")], &given, role)
             .await

@@ -6,7 +6,7 @@ use futures::FutureExt;
 
 use super::setup::{PROXY, Role};
 use super::{Queue, QueueError, QueueOptions};
-use crate::client::worker::{Find, Found, QueueHooks, Results};
+use crate::client::worker::{Find, Found, QueueHooks, Restore, Results};
 use crate::client::{AdminError, Client, SubscribeOptions, Worker};
 use crate::types::{Code, Name, PropertyValue, QosKey, QosValues, Rejection, Right, Seq, Start};
 use crate::wire::admin::{JobPhase, JobRef, ProxyBacklog, Target};
@@ -102,6 +102,7 @@ impl Queue {
         };
         let queue = self.clone();
         Ok(Found::Results(Results {
+            restore: self.0.options.keep_results.map(|_| self.restore(&channel)),
             client: self.0.client.clone(),
             queue: self.0.name.clone(),
             channel,
@@ -112,6 +113,26 @@ impl Queue {
             runtime: tokio::runtime::Handle::current(),
             tasks: Default::default(),
         }))
+    }
+
+    fn restore(&self, channel: &Name) -> Restore {
+        let (queue, channel) = (self.clone(), channel.clone());
+        Box::new(move || queue.clone().create_again(channel).boxed())
+    }
+
+    async fn create_again(self, channel: Name) {
+        tracing::warn!(%channel, "the channel of results was removed, and is created again");
+        let admin = self.0.client.admin();
+        while let Err(error) =
+            self.0.options.ensure_results(&admin, Some(&channel), Role::Caller).await
+        {
+            tracing::warn!(%channel, %error, "the channel of results cannot be created");
+            let is_final = matches!(&error, AdminError::Refused(why) if !why.code.retryable());
+            if is_final || self.0.client.is_closed() {
+                return;
+            }
+            tokio::time::sleep(PREPARE_PAUSE).await;
+        }
     }
 
     /// Why a job has failed, if the verdict that is under way is its last.

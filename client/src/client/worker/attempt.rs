@@ -18,6 +18,7 @@ use super::results::{JobResults, Results};
 use crate::client::job::{Job, JobError, Signal};
 use crate::client::trace::Propagation;
 use crate::client::{Client, Delivery, LeaseGuard, Settler, Transaction};
+use crate::types::Rejection;
 
 /// What the attempts of one worker have in common.
 pub struct Attempts {
@@ -27,6 +28,8 @@ pub struct Attempts {
     pub is_queue: bool,
     /// Is set once the queue is known to keep results.
     pub results: OnceLock<Arc<Results>>,
+    /// What an attempt has found that ends the worker.
+    pub fault: OnceLock<Rejection>,
     pub trace: Option<Propagation>,
     /// How long a stop waits for the answer to a settlement.
     pub patience: Duration,
@@ -81,7 +84,10 @@ impl Attempts {
                 let finished = Finished { client, interrupts, patience, token, published };
                 match finished.commit(results.as_ref().zip(value)).await.err()? {
                     Uncommitted::Refused(error) => Err(error),
-                    Uncommitted::Stopped => {
+                    given_back => {
+                        if let Uncommitted::Fault(fault) = given_back {
+                            self.fault.get_or_init(|| fault);
+                        }
                         let ending = Ending::Release;
                         return Some(Ended { settler, seq, ending, _lease: lease });
                     }

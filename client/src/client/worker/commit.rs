@@ -9,7 +9,7 @@ use super::results::JobResults;
 use super::rules;
 use crate::client::transaction::commit;
 use crate::client::{Client, Committed, DeliveryToken, JobError, Transaction, TransactionError};
-use crate::types::{Code, Event, EventBytes, TransactionItem, limits};
+use crate::types::{Code, Event, EventBytes, Rejection, TransactionItem, limits};
 
 /// The first and the longest pause of a job that waits for room.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
@@ -20,6 +20,8 @@ pub enum Uncommitted {
     Refused(JobError),
     /// The worker stops while the job waits for room, which is no fault of the job.
     Stopped,
+    /// The channel of results stays removed. The job goes back, and the worker ends.
+    Fault(Rejection),
 }
 
 /// A job whose handler has succeeded.
@@ -61,6 +63,7 @@ impl Finished<'_> {
             return Err(Uncommitted::Refused(format!("{message}: split it").into()));
         }
         let (began, mut pause) = (Instant::now(), FULL_PAUSE);
+        let mut was_restored = false;
         loop {
             let mut transaction = self.published.clone();
             transaction.ack(self.token);
@@ -80,7 +83,26 @@ impl Finished<'_> {
                 Some(item) => item == TransactionItem::Publish(count as u32),
                 None => code == Code::EventTooLarge,
             };
-            if matches!(
+            let restore = stored
+                .as_ref()
+                .filter(|_| is_for_result && code == Code::UnknownChannel)
+                .and_then(|stored| stored.job.results.restore.as_ref());
+            if let Some(restore) = restore {
+                if was_restored {
+                    let message =
+                        format!("the channel of results was removed: {}", error.rejection.message);
+                    let hint = "create it again with keep_last=true, or leave out keep_results";
+                    return Err(Uncommitted::Fault(Rejection::new(code, message).hint(hint)));
+                }
+                was_restored = true;
+                let restored = restore();
+                tokio::select! {
+                    () = restored => {}
+                    () = self.interrupts.stop_timed_out(self.patience) => {
+                        return Err(Uncommitted::Stopped);
+                    }
+                }
+            } else if matches!(
                 code,
                 Code::AlreadySettled | Code::Fenced | Code::LeaseEnded | Code::UnknownProxy
             ) {

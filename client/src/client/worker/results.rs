@@ -26,6 +26,9 @@ const CLOSE_WAIT: Duration = Duration::from_secs(3);
 pub(in crate::client) type FinalFailure =
     Box<dyn Fn(String, Seq, String) -> BoxFuture<'static, Option<String>> + Send + Sync>;
 
+/// Tries to create a removed channel of results again, until the cluster answers.
+pub(in crate::client) type Restore = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+
 /// How long a worker relies on the answer that its queue keeps no results.
 const ABSENCE_AGE_MAX: Duration = Duration::from_secs(10);
 
@@ -81,6 +84,8 @@ pub(in crate::client) struct Results {
     /// The proxy's `max_deliveries` when the worker began, or 0.
     pub attempts: u32,
     pub final_failure: FinalFailure,
+    /// Is set if the program has asked for results, and the worker has not just found their channel.
+    pub restore: Option<Restore>,
     /// A handler may report its progress from any thread.
     pub runtime: tokio::runtime::Handle,
     pub tasks: Mutex<JoinSet<()>>,

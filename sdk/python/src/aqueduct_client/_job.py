@@ -81,6 +81,7 @@ class Job:
     interrupted: float | None = None
     has_verdict: bool = False
     result: bytes | None = None
+    has_ensured_results: bool = False
     is_on_loop: bool = False
     is_cancelled: bool = False
     tasks: "list[asyncio.Task[Any]]" = field(default_factory=list)

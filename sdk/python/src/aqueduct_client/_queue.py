@@ -71,6 +71,7 @@ class _Calls:
             True if interrupt is None else interrupt,
             QUEUE_STOP_TIMEOUT if stop_timeout is None else stop_timeout,
             partial(self._setup.ensure, is_worker=True),
+            self._setup.ensure_results,
         )
 
     async def _status(self, session: Session, job: Accepted | str) -> JobStatus:

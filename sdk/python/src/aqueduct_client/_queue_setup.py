@@ -60,11 +60,15 @@ class QueueSetup:
         # A proxy's own default would hide what the caller has given for the channel.
         defaults = {name: of for name, of in QUEUE_QOS.items() if name not in self._channel_qos}
         await ensure(self.path, partial(self._proxy, session), defaults, self._qos)
+        await self.ensure_results(session, is_worker)
+        self._is_ensured = True
+
+    async def ensure_results(self, session: Session, is_worker: bool = False) -> None:
+        """Creates only the channel of results, if the queue keeps them."""
         if self.results is not None:
             results = partial(_admin.ensure_channel, session, self.results)
-            path = f"{route(self.results)}/qos"
-            await ensure(path, results, {"history_events": 0}, self._results_qos, is_optional=True)
-        self._is_ensured = True
+            ensure = partial(self._ensure, session, is_worker, f"{route(self.results)}/qos")
+            await ensure(results, {"history_events": 0}, self._results_qos, is_optional=True)
 
     async def _proxy(self, session: Session, qos: Qos, changes: Changes) -> None:
         settings = {"qos": qos, "from": "all", "types": None, "filter": None}

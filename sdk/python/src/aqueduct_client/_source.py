@@ -4,7 +4,7 @@ import math
 import os
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -48,6 +48,7 @@ class Shared:
     name: str
     json_default: _json.Default | None
     results: str | None
+    ensure_results: Callable[[Session], Coroutine[Any, Any, None]] | None
     reporter: Reporter | None
     renewal_interval: Callable[[float], float]
     interrupt: Callable[[Job, Interruption], None] | None
@@ -243,6 +244,8 @@ class Source:
         """No further run could store the result: its channel was removed, or the event is bad."""
         error = refusal.error
         assert self.results is not None
+        if error.code == "unknown_channel" and self._worker.results is not None:
+            return self._restore_results(job, is_replaced)
         if is_replaced or error.code == "unknown_channel":
             job.result = None
             message = f"a job is acknowledged without its result in {self.results!r}"
@@ -250,6 +253,24 @@ class Source:
         else:
             self._replace_result(job, self.results, error)
         self._commit(job, is_replaced=True)
+
+    def _restore_results(self, job: Job, is_replaced: bool) -> None:
+        """A worker that was given its channel of results creates it again, or else ends."""
+        worker = self._worker
+        nodes = worker.session.nodes
+        message = f"the channel of results {self.results!r} was removed"
+        if worker.ensure_results is None or job.has_ensured_results:
+            hint = "create it again with keep_last=true, or run the worker without results"
+            worker.on_error(AqueductError("unknown_channel", message, hint, 404))
+            return self.settle(job, None)
+        nodes.warn({"message": message, "hint": "creating it again, because of `keep_results`"})
+        job.has_ensured_results = True
+        try:
+            complete(worker.ensure_results(worker.session))
+        except AqueductError as error:
+            nodes.warn({"message": f"{self.results!r} cannot be created", "hint": error.message})
+            job.has_ensured_results = worker.is_stopped() or not nodes.is_temporary(error)
+        self._commit(job, is_replaced)
 
     def _commit(self, job: Job, is_replaced: bool = False) -> None:
         events = job.outbox.close()

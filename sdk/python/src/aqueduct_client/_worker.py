@@ -100,6 +100,8 @@ class WorkOptions:
     stop_timeout: float | timedelta | None
     ensure_queue: Callable[[Session], Coroutine[Any, Any, None]] | None = None
     """Creates the only source. It marks the worker of a queue."""
+    ensure_results: Callable[[Session], Coroutine[Any, Any, None]] | None = None
+    """Creates the channel `results` again."""
 
 
 def _by_path(options: WorkOptions) -> dict[str, tuple[str, str, Routes]]:
@@ -232,6 +234,7 @@ class Worker:
                 _new_name(),
                 self._json_default,
                 results,
+                self._options.ensure_results,
                 None if results is None else self._open_results(results),
                 self._renewal_interval,
                 self._interrupt if self._options.interrupt else None,

@@ -19,7 +19,7 @@ from django.db import connections
 from django.utils.module_loading import import_string
 
 from .._client import Client
-from .._errors import AqueductError, seconds
+from .._errors import AqueductError, OutcomeUnknown, seconds
 from .._events import NewEvent, encode
 from .._nodes import log
 from . import _commit, _declared
@@ -246,10 +246,20 @@ class AqueductBackend(BaseTaskBackend):
         if results:
             # With this id, a second send does not put the first record in a later one's place.
             events.insert(0, (results, replace(record.event(), id=record.id)))
-        if may_repeat and not self.client._nodes.in_memory:
-            # The cluster remembers a transaction's id for much longer than an event's.
-            self.client.transact(events, id=record.id)
-        elif results:
-            self.client.transact(events)
-        else:
-            self.client.publish(channel, record.call, **options)
+
+        def send() -> None:
+            if may_repeat and not self.client._nodes.in_memory:
+                # The cluster remembers a transaction's id for much longer than an event's.
+                self.client.transact(events, id=record.id)
+            elif results:
+                self.client.transact(events)
+            else:
+                self.client.publish(channel, record.call, **options)
+
+        try:
+            send()
+        except AqueductError as error:
+            if error.code != "unknown_channel" or isinstance(error, OutcomeUnknown):
+                raise
+            self._ensure(record.queue, update=False)
+            send()

@@ -46,9 +46,12 @@ class Results:
             try:
                 self._publish(self._channel, record.event())
             except AqueductError as error:
-                if isinstance(error, OutcomeUnknown) or not (record.returned or record.errors):
+                is_removed = error.code == "unknown_channel"
+                if is_removed:  # the task's value needs it too
+                    self._client.ensure_channel(self._channel, qos=self._options.results_qos())
+                elif isinstance(error, OutcomeUnknown) or not (record.returned or record.errors):
                     raise
-                self._publish(self._channel, record.event(is_brief=True))
+                self._publish(self._channel, record.event(is_brief=not is_removed))
         except AqueductError as error:  # it must not cost an attempt or hide the task's error
             message = (
                 f"the status of a task could not be stored in {self._channel!r} ({error.code})"
