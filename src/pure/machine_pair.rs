@@ -308,6 +308,7 @@ impl StateView for MachinePair<'_> {
             revision: proxy.revision(),
             service,
             is_suspended: proxy.is_delivery_suspended(),
+            awaits_letter_room: proxy.spent().is_full(),
             has_webhook: self.replicated.webhook(proxy.id()).is_some(),
             selects_by_type: proxy.has_patterns() && proxy.content_filter().is_none(),
             holder: held.and_then(Proxy::holder),

@@ -58,6 +58,8 @@ pub struct Dispatcher {
     unfinished: Vec<ProxyId>,
     /// Extra turns given to such proxies in this poll.
     extra_turns: usize,
+    /// The proxies that wait for room among the dead letters. Any change of their channel may bring it.
+    awaiting_letter_room: BTreeMap<ChannelId, BTreeSet<ProxyId>>,
     timers: ProxyTimers,
     pub(super) indexes: BTreeMap<ChannelId, EventIndex>,
     pub(super) channel_timers: ChannelTimers,
@@ -88,6 +90,7 @@ impl Dispatcher {
             replays: Replays::default(),
             unfinished: Vec::new(),
             extra_turns: 0,
+            awaiting_letter_room: BTreeMap::new(),
             timers: ProxyTimers::default(),
             indexes: BTreeMap::new(),
             channel_timers: ChannelTimers::default(),
@@ -483,6 +486,9 @@ impl Dispatcher {
     /// patterns or a filter are woken only when a matching event arrives.
     pub fn channel_touched(&mut self, channel: ChannelId) {
         self.stale.insert(channel);
+        for proxy in self.awaiting_letter_room.remove(&channel).into_iter().flatten() {
+            self.run_queue.wake(Owner::Proxy(proxy));
+        }
         let index = self.indexes.get(&channel);
         // All three are ascending, so one pass replaces two lookups for each owner.
         let mut by_type = index.into_iter().flat_map(|index| index.interests.proxies()).peekable();
@@ -644,6 +650,9 @@ impl Dispatcher {
         };
         self.refresh_if_stale(view, known.channel, now);
         let Some(queue) = self.queues.get_mut(&proxy) else { return 0 };
+        if known.awaits_letter_room {
+            self.awaiting_letter_room.entry(known.channel).or_default().insert(proxy);
+        }
         queue.update_definition(known);
         queue.close_rivals_of_webhook(&mut self.consumers, out);
         queue.forget_cancelled(view);

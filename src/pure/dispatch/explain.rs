@@ -25,6 +25,8 @@ pub enum Wait {
     Delay(Timestamp),
     /// The proxy or its admin is suspended.
     Resume,
+    /// The proxy has too many spent jobs, for which the dead letters have no room.
+    LetterRoom,
     /// No consumer is attached or has an event.
     Consumer,
     /// The holder of the exclusive proxy is not attached, or is being replaced.
@@ -207,6 +209,7 @@ impl Queue {
         let is_full = self.window.len() >= service.max_in_flight as usize;
         let obstacles = [
             self.definition.is_suspended.then_some(Wait::Resume),
+            self.definition.awaits_letter_room.then_some(Wait::LetterRoom),
             stalled.map(|filter| Wait::Unreadable(filter.watermark)),
             is_full.then_some(Wait::InFlightLimit(service.max_in_flight)),
             (self.running_room() == 0).then_some(Wait::RunningLimit(service.max_running)),
@@ -255,6 +258,7 @@ impl Queue {
         };
         let obstacles = [
             filter.filter(|f| f.is_stalled).map(|filter| Wait::Unreadable(filter.watermark)),
+            self.definition.awaits_letter_room.then_some(Wait::LetterRoom),
             filter.map(|_| Wait::Evaluation),
             start.filter(|start| *start > now).map(Wait::Start),
             delay.filter(|until| *until > now).map(Wait::Delay),

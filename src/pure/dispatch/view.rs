@@ -286,6 +286,8 @@ pub struct ProxyView {
     pub service: ProxyQos,
     /// It is suspended: nothing is delivered.
     pub is_suspended: bool,
+    /// It has too many spent jobs: nothing is delivered or evaluated, because that could make more.
+    pub awaits_letter_room: bool,
     /// It has a webhook, which alone may get its events.
     pub has_webhook: bool,
     /// It has type patterns and no filter: see [`StateView::interest`].

@@ -54,7 +54,8 @@ impl FilterWork {
         if filter.awaits_barrier() {
             filters.watch(Owner::Proxy(proxy));
         }
-        if filters.set_blocked(Owner::Proxy(proxy), filter.is_full()) {
+        let is_blocked = filter.is_full() || queue.definition.awaits_letter_room;
+        if filters.set_blocked(Owner::Proxy(proxy), is_blocked) {
             self.wake(queue.definition.channel);
         }
     }

@@ -87,6 +87,13 @@ impl Dispatcher {
         let queue = self.queue(view, proxy)?;
         let range = SeqRange::one(seq);
         let is_delivered = queue.window.holds(seq);
+        if queue.definition.awaits_letter_room && !is_delivered {
+            let message = format!(
+                "event {seq} stays pending, because too many jobs wait for room among the dead letters"
+            );
+            return Err(Rejection::new(Code::NotAllowed, message)
+                .hint("make room with `dead replay` or `dead drop`"));
+        }
         queue.block_keys(view, range, is_delivered);
         if is_delivered {
             queue.terminate(view, range, &reason);

@@ -665,9 +665,13 @@ impl Queue {
         left.chain(here).map(|(key, _)| *key).collect()
     }
 
-    /// Whether delivery is stopped: the proxy is suspended, or waits for a new holder or a claim.
+    /// Whether delivery is stopped: the proxy is suspended, or waits for room among the dead letters, a new
+    /// holder or a claim.
     pub fn is_halted(&self) -> bool {
-        self.definition.is_suspended || self.successor().is_some() || self.awaits_claim()
+        self.definition.is_suspended
+            || self.definition.awaits_letter_room
+            || self.successor().is_some()
+            || self.awaits_claim()
     }
 
     /// When the next timer is due.

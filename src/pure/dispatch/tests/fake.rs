@@ -113,6 +113,7 @@ impl FakeFacts {
             revision: 1,
             service,
             is_suspended: false,
+            awaits_letter_room: false,
             has_webhook: false,
             selects_by_type: false,
             holder: None,

@@ -9,11 +9,12 @@ use super::settled::Settled;
 use crate::leases::RunTable;
 use crate::types::{Seq, SeqRange, SeqRanges};
 
-/// The most runs of jobs whose notes a proxy keeps. A job without a note costs next to no memory.
+/// With so many runs of notes, dispatch starts no more work for a proxy, which bounds their memory. The jobs
+/// that are under way by then still get theirs.
 const NOTES_MAX: usize = if cfg!(test) { 4 } else { 10_000 };
 
 /// What the dead letter of a spent job will say.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LetterNote {
     /// Recorded delivery attempts.
     pub attempts: u32,
@@ -57,11 +58,12 @@ impl SpentJobs {
 
     /// The note of an event, if it is spent.
     pub fn note(&self, seq: Seq) -> Option<LetterNote> {
-        let unknown = || LetterNote {
-            attempts: 0,
-            reason: "the reason was not kept, because too many jobs waited for room".into(),
-        };
-        self.contains(seq).then(|| self.notes.get(seq).cloned().unwrap_or_else(unknown))
+        self.contains(seq).then(|| self.notes.get(seq).cloned().unwrap_or_default())
+    }
+
+    /// Whether there are so many that the proxy neither delivers nor filters until some have become letters.
+    pub fn is_full(&self) -> bool {
+        self.notes.run_count() >= NOTES_MAX
     }
 
     /// The events of a range that are not spent.
@@ -75,9 +77,7 @@ impl SpentJobs {
     pub(in crate::machine) fn insert(&mut self, seq: Seq, note: LetterNote) {
         self.events.insert(seq);
         self.count += 1;
-        if self.notes.run_count() < NOTES_MAX {
-            self.notes.set(SeqRange::one(seq), note);
-        }
+        self.notes.set(SeqRange::one(seq), note);
     }
 
     /// Forgets events that are being settled.

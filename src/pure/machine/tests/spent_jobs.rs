@@ -178,12 +178,13 @@ fn a_replay_passes_the_limit_of_a_full_channel() {
 }
 
 #[test]
-fn a_proxy_keeps_a_bounded_number_of_reasons() {
+fn a_proxy_that_is_full_of_spent_jobs_still_keeps_each_reason() {
     let mut world = full_world();
+    assert!(!world.proxy().spent().is_full());
     (14..=20).for_each(|seq| settle(&mut world, PROXY, range(seq, seq), Outcome::DeadLettered));
     let reason = |seq| world.proxy().spent().note(seq).unwrap().reason;
-    assert_eq!(reason(16), "from 16");
-    assert!(reason(17).contains("was not kept"));
+    (14..=20).for_each(|seq| assert_eq!(reason(seq), format!("from {seq}")));
+    assert!(world.proxy().spent().is_full());
 }
 
 #[test]

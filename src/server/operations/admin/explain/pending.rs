@@ -220,6 +220,15 @@ impl Case<'_> {
                     advice!(admin_resume, channel, self.proxy.admin)
                 ),
             ),
+            Wait::LetterRoom => (
+                LETTERS_FULL,
+                format!(
+                    "room among the dead letters: so many jobs wait for it that the proxy delivers nothing. \
+                     Run {} or {}.",
+                    advice!(dead_replay_all, channel),
+                    advice!(dead_drop_all, channel)
+                ),
+            ),
             Wait::Consumer | Wait::Demand if self.proxy.has_webhook => {
                 ("webhook", "the webhook's next request.".into())
             }

@@ -162,6 +162,7 @@ fn each_wait_has_its_sentence() {
         (Wait::KeyRetries(8), "key_limit: share of max_in_flight, which is 8"),
         (Wait::Delay(at(105)), "delay: in 5s."),
         (Wait::Resume, "suspended: `aqueduct admin resume c a`"),
+        (Wait::LetterRoom, "dead_letters_full: `aqueduct dead replay c --all`"),
         (Wait::Consumer, "no_consumer: `aqueduct events ls c --proxy p`"),
         (Wait::Holder, "holder: the holder of the exclusive proxy"),
         (Wait::InFlightLimit(1), "in_flight_limit: the limit of 1 event in flight"),
