@@ -140,6 +140,16 @@ async fn at_the_default_limit_failed_jobs_wait_through_a_failover_until_letters_
         let explained = run(&cluster, line).await;
         assert_eq!(explained["proxies"][0]["cause"], "dead_letters_full", "{explained}");
     }
+    let page = run(&cluster, "jobs ls default w --max 3").await;
+    let jobs = page["jobs"].as_array().unwrap();
+    assert_eq!(jobs.len(), 3, "{page}");
+    for job in jobs {
+        assert!(job["state"] == "spent" && job["attempts"] == 1, "{job}");
+        assert!(job["last_error"].is_string(), "{job}");
+    }
+    let rest = format!("jobs ls default w --state spent --from {}", page["next"]);
+    let rest = run(&cluster, &rest).await;
+    assert!(rest["jobs"].as_array().unwrap().len() == 2 && rest["next"].is_null(), "{rest}");
     let said = both(&cluster.run(&["status"]).await);
     assert!(said.contains("no room left") && said.contains("dead replay default --all"), "{said}");
 

@@ -177,6 +177,22 @@ browserTest("each state has its list and count, and a dead job shows its stack t
   await tab.find("button", "3 waiting").waitFor();
 });
 
+browserTest("a spent job is listed with its reason, and has no actions", async (open) => {
+  const proxy = await queue("stalled", ["one"]);
+  await pull(proxy);
+  // `tests/cluster/dead_letters.rs` has a channel whose dead letters are full.
+  const json = await api("GET", `${proxy}/jobs`);
+  Object.assign(json.jobs[0], { state: "spent", last_error: ERROR });
+  Object.assign(json.activity, { running: 0, spent: 1 });
+  const tab = await open(proxy);
+  await tab.row("running").waitFor();
+  assert.equal(await tab.find("button", "0 spent").count(), 0);
+  await tab.page.route(/\/mail\/jobs\?/, (route) => route.fulfill({ json }));
+  await tab.find("button", "1 spent").waitFor();
+  await tab.row(ERROR).getByText("waits for room among the dead letters").waitFor();
+  assert.doesNotMatch(await tab.row(ERROR).innerText(), /Give up|Cancel/);
+});
+
 browserTest("the page of a full channel says so, and what to do", async (open) => {
   await queue("crowded", ["one"]);
   await api("PATCH", "channels/crowded/qos", { max_queue_length: 1 });

@@ -21,6 +21,8 @@ pub enum JobState {
     Waiting,
     /// It was acknowledged. It is listed only on request, and then the newest comes first.
     Finished,
+    /// It was given up, and stays pending until the channel's dead letters have room.
+    Spent,
 }
 
 impl JobState {
@@ -32,6 +34,7 @@ impl JobState {
             JobState::Delayed => "delayed",
             JobState::Waiting => "waiting",
             JobState::Finished => "finished",
+            JobState::Spent => "spent",
         }
     }
 }
@@ -106,11 +109,15 @@ pub struct JobQuery {
     pub max: u64,
     /// Read the events for their id, type and key. A page then ends at 4 MiB of events.
     pub identify: bool,
+    /// Without a `state`, list spent jobs too. A client of protocol 18, which cannot decode their state, does
+    /// not send this.
+    #[serde(default)]
+    pub with_spent: bool,
 }
 
 impl Default for JobQuery {
     fn default() -> JobQuery {
-        JobQuery { state: None, from: 0, max: 100, identify: false }
+        JobQuery { state: None, from: 0, max: 100, identify: false, with_spent: true }
     }
 }
 
@@ -191,4 +198,16 @@ pub struct ProxyActivity {
     /// Whether its filter needs a name that none of the many events that it has judged has had.
     #[serde(default)]
     pub filter_lacks_name: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_query_of_an_older_client_asks_for_no_spent_jobs() {
+        let sent = r#"{"state":null,"from":0,"max":100,"identify":false}"#;
+        let query: JobQuery = serde_json::from_str(sent).unwrap();
+        assert_eq!(query, JobQuery { with_spent: false, ..JobQuery::default() });
+    }
 }

@@ -17,8 +17,8 @@ pub enum Jobs {
     Ls {
         #[command(flatten)]
         of: ProxyName,
-        /// Only jobs in this state: waiting, delayed, running, retrying or finished, of which the newest
-        /// come first [default: running, retrying and delayed].
+        /// Only jobs in this state: waiting, delayed, running, retrying, spent or finished, of which the
+        /// newest come first [default: running, retrying, delayed and spent].
         #[arg(long, value_parser = state)]
         state: Option<JobState>,
         /// First sequence to list.
@@ -127,12 +127,14 @@ fn state(text: &str) -> Result<JobState, String> {
         JobState::Delayed,
         JobState::Running,
         JobState::Retrying,
+        JobState::Spent,
         JobState::Finished,
     ]
     .into_iter()
     .find(|state| state.as_str().eq_ignore_ascii_case(text.trim()))
     .ok_or_else(|| {
-        "use waiting, delayed, running, retrying or finished; `dead ls` lists dead jobs".into()
+        "use waiting, delayed, running, retrying, spent or finished; `dead ls` lists dead jobs"
+            .into()
     })
 }
 

@@ -157,7 +157,11 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
     let mut table = output::table(&headings);
     for job in &page.jobs {
         let no_wait =
-            if matches!(job.state, JobState::Running | JobState::Finished) { "-" } else { "now" };
+            if matches!(job.state, JobState::Running | JobState::Finished | JobState::Spent) {
+                "-"
+            } else {
+                "now"
+            };
         let remark = if job.waits_for_room {
             " (output full)"
         } else if job.suspect {
@@ -203,6 +207,9 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
         output::count(activity.retrying),
         output::count(activity.delayed),
     );
+    if activity.spent > 0 {
+        text += &format!(", {} spent", output::count(activity.spent));
+    }
     if activity.waiting + page.finished > 0 {
         let [waiting, finished] = [activity.waiting, page.finished].map(output::count);
         text += &format!(", {waiting} waiting, {finished} finished");
@@ -212,6 +219,13 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
     }
     if page.jobs.is_empty() && activity.waiting > 0 {
         text += "\n--state waiting lists the jobs that wait for a worker";
+    }
+    if activity.spent > 0 {
+        text += &format!(
+            "\nspent jobs wait for room among the dead letters: run {} or {}",
+            advice!(dead_replay_all, of.channel),
+            advice!(dead_drop_all, of.channel)
+        );
     }
     if let Some(next) = page.next {
         text += &format!("\n--from {next} continues the list");

@@ -676,7 +676,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
         handler: admin.report_balancer(name, pool, stops)
     }
 
-    /// Lists one page of a proxy's jobs: by default those that are running, retrying or delayed.
+    /// Lists one page of a proxy's jobs: by default those that are running, retrying, delayed or spent.
     pub fn jobs(&channel: Name, &proxy: Name, query: JobQuery) -> Answer<JobPage> = Jobs {
         kind: Read, on: Leader, needs: View(channel), record: None, outcome: None, draft: None,
         handler: call.read(admin.jobs(caller, &channel, &proxy, query)).await

@@ -61,6 +61,11 @@ impl SpentJobs {
         self.contains(seq).then(|| self.notes.get(seq).cloned().unwrap_or_default())
     }
 
+    /// Their sequences within a range, ascending.
+    pub fn within(&self, range: SeqRange) -> impl Iterator<Item = Seq> {
+        self.events.overlap(range).flat_map(|run| run.first..=run.last)
+    }
+
     /// Whether there are so many that the proxy neither delivers nor filters until some have become letters.
     pub fn is_full(&self) -> bool {
         self.notes.run_count() >= NOTES_MAX

@@ -9,7 +9,7 @@ use crate::core::access::{Need, Principal};
 use crate::core::dispatch::Dispatcher;
 use crate::core::machine::{Channel, Command, Machine, Proxy, RecordedOutcome, StackTrace};
 use crate::types::{
-    Code, JobPage, JobQuery, JobReport, JobState, Name, Outcome, ProxyId, Rejection, Seq,
+    Code, JobPage, JobQuery, JobReport, JobState, Name, Outcome, ProxyId, Rejection, Seq, SeqRange,
     SeqRanges, Tenure, Timestamp, advice, limits,
 };
 use crate::wire::admin::JobsChanged;
@@ -49,6 +49,9 @@ impl AdminContext {
             page.finished = proxy.counts().get(Outcome::Acked);
             if query.state == Some(JobState::Finished) {
                 add_finished(machine, found, proxy, (query, now), &mut page);
+            }
+            if query.state.map_or(query.with_spent, |state| state == JobState::Spent) {
+                add_spent(found, proxy, (query, now), &mut page);
             }
             Ok(())
         })?;
@@ -252,6 +255,36 @@ fn add_finished(
         job.age_ms = accepted.map_or(0, |accepted| now.millis_since(accepted));
         page.jobs.push(job);
     }
+}
+
+/// Merges spent jobs into a page of the dispatcher, which takes them for settled.
+fn add_spent(
+    channel: &Channel,
+    proxy: &Proxy,
+    (query, now): (JobQuery, Timestamp),
+    page: &mut JobPage,
+) {
+    let spent = proxy.spent();
+    let max = query.max.clamp(1, limits::JOBS_PER_REQUEST_MAX) as usize;
+    let last = page.next.unwrap_or(channel.next_seq()).saturating_sub(1);
+    if query.from > last {
+        return;
+    }
+    // A job may have been given up since the dispatcher listed it.
+    page.jobs.retain(|job| !spent.contains(job.seq));
+    for seq in spent.within(SeqRange { first: query.from, last }).take(max + 1) {
+        let note = spent.note(seq).unwrap_or_default();
+        let mut job = JobReport::default();
+        job.seq = seq;
+        job.state = JobState::Spent;
+        job.age_ms = channel.accepted_since(seq).map_or(0, |accepted| now.millis_since(accepted));
+        (job.attempts, job.failed_attempts) = (note.attempts, note.attempts);
+        job.last_error = Some(note.reason).filter(|reason| !reason.is_empty());
+        page.jobs.push(job);
+    }
+    page.jobs.sort_by_key(|job| job.seq);
+    page.next = page.jobs.get(max).map(|job| job.seq).or(page.next);
+    page.jobs.truncate(max);
 }
 
 pub(super) fn distinct(mut seqs: Vec<Seq>) -> Result<Vec<Seq>, Rejection> {

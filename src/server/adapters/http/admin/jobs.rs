@@ -29,7 +29,7 @@ pub fn routes() -> OpenApiRouter<Api> {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct PageQuery {
-    /// Only jobs in this state. By default those that are running, retrying or delayed.
+    /// Only jobs in this state. By default those that are running, retrying, delayed or spent.
     #[param(inline)]
     state: Option<JobState>,
     /// The first sequence. By default the oldest, or the newest of the finished jobs, which descend.

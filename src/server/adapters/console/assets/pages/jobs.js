@@ -14,7 +14,7 @@ import { identity } from "./identity.js";
 import { proxyPath } from "./proxy-actions.js";
 import { showFailure } from "./stack-trace.js";
 
-const STATES = ["waiting", "delayed", "running", "retrying", "finished", "dead"];
+const STATES = ["waiting", "delayed", "running", "retrying", "spent", "finished", "dead"];
 const TONES = { running: "accent", retrying: "warn", finished: "good" };
 const NOT_STOPPED = "The worker of a queue interrupts its handler, and any other goes on. If it hangs, restart it.";
 const CANCELLED = {
@@ -119,6 +119,7 @@ function cancel({ channel, name }, { seq, state }) {
 
 function jobState({ state, running_ms, next_try_us, waits_for_room }) {
   if (waits_for_room) return [badge(state, "warn"), detail("its output channel is full")];
+  if (state === "spent") return [badge(state, "bad"), detail("waits for room among the dead letters")];
   if (state === "waiting" || state === "finished") return badge(state, TONES[state]);
   const waitMs = (next_try_us ?? 0) / 1000 - Date.now();
   const next = waitMs > 0 ? `${state === "delayed" ? "starts" : "next try"} in ${duration(waitMs)}` : "waits for a worker";
@@ -148,6 +149,7 @@ function about(job) {
 }
 
 function jobActions(proxy, job) {
+  if (job.state === "spent") return null;
   const about = `job ${job.seq}`;
   return actions(
     may("manage", proxy.channel) && [
@@ -168,7 +170,7 @@ function jobTable(proxy, jobs, query) {
   const state = chosenState(query);
   const mayRead = mayConsumeProxy(channel, name);
   const mayCancel = may("publish", channel) || may("manage", channel);
-  const hasAttempts = ["", "running", "retrying"].includes(state);
+  const hasAttempts = ["", "running", "retrying", "spent"].includes(state);
   const age = (job) => (job.state === "finished" && job.age_ms === 0 ? muted("–") : duration(job.age_ms));
   return table({
     label: "Jobs",
@@ -218,6 +220,7 @@ export function jobsCard(proxy, { activity, finished, dead, jobs, next }, query)
   const state = chosenState(query);
   const from = wholeNumber(query.from);
   const counts = { ...activity, finished, dead: dead?.matched };
+  if (activity.spent === 0 && state !== "spent") delete counts.spent;
   const known = STATES.filter((state) => counts[state] !== undefined);
   const states = [["", "All pending"], ...known.map((state) => [state, `${count(counts[state])} ${state}`])];
   const choose = (state) => go(["channels", channel, "proxies", name], { state });
