@@ -61,6 +61,20 @@ browserTest("archives are listed with their lag, and a late one is an alarm", as
   await until(() => alarms.allTextContents(), ["Archive s3://backups/shop is 10 min behind"]);
 });
 
+browserTest("dead letters that run out of room are an alarm with the way out", async (open) => {
+  // `tests/cluster/dead_letters.rs` has a channel whose dead letters are full.
+  const warning = { channel: "mails", spent: 0, message: "they fill 80 % of their room", hint: "replay them" };
+  const tab = await open("nodes", {});
+  const json = { ...(await api("GET", "overview")), letter_warnings: [warning] };
+  await tab.page.route(/\/v1\/overview/, (route) => route.fulfill({ json }));
+  await tab.open("");
+  await tab.find("region", "Alarms").getByText("They fill 80 % of their room. Replay them.").waitFor();
+  const link = tab.find("link", "The dead letters of mails are nearly full");
+  assert.match(await link.getAttribute("href"), /channels\/mails\/dead-letters$/);
+  warning.spent = 5;
+  await tab.find("link", "The dead letters of mails are full").waitFor();
+});
+
 browserTest("refused publishes are shown with their cause", async (open) => {
   await api("PUT", "channels/crowded", { qos: { max_queue_length: 1 } });
   await api("PUT", "channels/crowded/proxies/slow", {});

@@ -97,6 +97,12 @@ function ofArchive({ url, lag_ms, is_late }) {
   return is_late && alarm("bad", `Archive ${visible(url)} is ${duration(lag_ms)} behind`, text, []);
 }
 
+function ofLetterRoom({ channel, spent, message, hint }) {
+  const title = `The dead letters of ${channel} are ${spent > 0 ? "full" : "nearly full"}`;
+  const text = `${sentence(message)} ${sentence(hint)}`;
+  return alarm(spent > 0 ? "bad" : "warn", title, text, ["channels", channel, "dead-letters"]);
+}
+
 function ofLetters(kept) {
   const text = "Consumers could not process these events.";
   return kept > 0 && alarm("warn", plural(kept, "dead letter"), text, ["dead-letters"]);
@@ -120,6 +126,7 @@ export function alarms({
   troubledProxies,
   stalled = { schedules: [], omitted: 0 },
   deadLetters,
+  letterWarnings = [],
   refusal,
   hasLeader = true,
 }) {
@@ -130,6 +137,7 @@ export function alarms({
     ...differences.map(ofDifference),
     ...clocks.map(ofClock),
     ...channels.map(ofChannel),
+    ...letterWarnings.map(ofLetterRoom),
     ...quotas.map(ofQuota),
     ...archives.map(ofArchive),
     ...webhooks.map(ofWebhook),

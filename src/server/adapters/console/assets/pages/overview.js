@@ -61,6 +61,7 @@ function alarmsCard() {
     proxies: overview?.troubled_proxies,
     troubledProxies: overview?.totals.troubled_proxies,
     deadLetters: overview?.totals.dead_letters,
+    letterWarnings: overview?.letter_warnings,
     refusal: overview?.publishes_refused,
     hasLeader: cluster.hasLeader,
   });
