@@ -94,23 +94,20 @@ browserTest("a bare id finds a delayed job, which is started, and then its dead 
   await tab.find("region", "Event 1").waitFor();
 });
 
-browserTest("a manager cancels jobs, and is told whether each ran, waited or had ended", async (open) => {
-  const proxy = await queue("unwanted", ["one", "two", "three"]);
+browserTest("a publisher cancels jobs, and is told whether each ran, waited or had ended", async (open) => {
+  const proxy = await queue("unwanted", []);
+  const event = (source) => ({ specversion: "1.0", source, type: "mail.send", id: "same" });
+  await api("POST", "channels/unwanted/events/batch", ["/one", "/two", "/three"].map(event));
   await pull(proxy);
   await api("POST", `${proxy}/settle`, { nack: [(await pull(proxy)).token], delay_ms: 600_000 });
   const last = await pull(proxy);
-  const openAs = async (user) => open(proxy, { token: (await api("POST", "users", user)).token });
-  let tab = await openAs({ name: "enqueuer", publish: ["unwanted"] });
+  const { token } = await api("POST", "users", { name: "canceller", publish: ["unwanted"], consume: ["unwanted"] });
+  const tab = await open(proxy, { token });
   const cancel = (seq) => tab.page.locator(`tr[data-key="${seq}"]`).getByRole("button", { name: "Cancel" }).click();
 
-  // The console cancels by sequence, which the right to publish does not allow.
   await cancel(1);
-  await tab.answer("Cancel job");
-  await tab.alerts("lacks the right");
   await tab.answer("Keep job");
   assert.equal(await tab.find("button", "Give up").count(), 0);
-
-  tab = await openAs({ name: "canceller", manage: ["unwanted"] });
   await cancel(1);
   await tab.answer("Cancel job");
   await tab.page.getByText("Job 1 was running, and is cancelled.").waitFor();
@@ -122,6 +119,22 @@ browserTest("a manager cancels jobs, and is told whether each ran, waited or had
   await tab.answer("Cancel job");
   await tab.page.getByText("Job 3 had already ended, so nothing was cancelled.").waitFor();
   await tab.page.getByText("No jobs").waitFor();
+});
+
+browserTest("only a manager is offered to cancel a job whose whole id is not shown", async (open) => {
+  const proxy = await queue("nameless", ["one"]);
+  const event = (id) => ({ specversion: "1.0", source: "/shop", type: "mail.send", id });
+  await api("POST", "channels/nameless/events/batch", ["short", "long".repeat(70)].map(event));
+  let tab;
+  for (const [rights, buttons] of [[["publish"], 0], [["publish", "consume"], 1], [["manage"], 3]]) {
+    const user = { name: `nameless-${buttons}`, ...Object.fromEntries(rights.map((right) => [right, ["nameless"]])) };
+    tab = await open(proxy, { token: (await api("POST", "users", user)).token });
+    await until(() => tab.keys("Jobs"), ["1", "2", "3"]);
+    assert.equal(await tab.find("table", "Jobs").getByRole("button", { name: "Cancel" }).count(), buttons);
+  }
+  await tab.page.locator('tr[data-key="1"]').getByRole("button", { name: "Cancel" }).click();
+  await tab.answer("Cancel job");
+  await until(() => tab.keys("Jobs"), ["2", "3"]);
 });
 
 browserTest("a running job shows its own progress as text, and a missing channel causes no refusal", async (open) => {

@@ -101,7 +101,17 @@ function giveUp(proxy, { seq, state }) {
   });
 }
 
-function cancel({ channel, name }, { seq, state }) {
+/** The node cuts a long id, and ends it with an ellipsis. */
+const hasWholeId = ({ id }) => Boolean(id) && !id.endsWith("…");
+
+/** A sequence needs `manage`, and so does the proxy of a bridge. Only a user that may read a job sees its id. */
+function mayCancel({ channel, name }, job) {
+  if (channel === SYSTEM_CHANNEL || isDeadLetterChannel(channel)) return false;
+  return may("manage", channel) || (may("publish", channel) && hasWholeId(job) && !name.startsWith("bridge."));
+}
+
+function cancel({ channel, name }, job) {
+  const { seq, state, id } = job;
   const text = "It is skipped: it is not delivered again, and does not become a dead letter.";
   const handler = "Its handler is told only if the worker has the option interrupt, as those of a queue have.";
   ask({
@@ -111,8 +121,10 @@ function cancel({ channel, name }, { seq, state }) {
     dismiss: "Keep job",
     danger: true,
     async run() {
-      const { jobs } = await api.post(`${proxyPath(channel, name)}/jobs/cancel`, { seqs: [seq] });
-      return `Job ${seq} ${CANCELLED[jobs[0].was]}.`;
+      // An id alone would cancel all pending jobs that have it.
+      const chosen = hasWholeId(job) ? { id, seq } : { seqs: [seq] };
+      const { jobs } = await api.post(`${proxyPath(channel, name)}/jobs/cancel`, chosen);
+      return `Job ${seq} ${CANCELLED[jobs[0]?.was ?? "ended"]}.`;
     },
   });
 }
@@ -158,7 +170,7 @@ function jobActions(proxy, job) {
         button("Retry now", () => retry(proxy, job), { kind: "quiet small", about }),
       button("Give up", () => giveUp(proxy, job), { kind: "quiet small danger", about }),
     ],
-    button("Cancel", () => cancel(proxy, job), { kind: "quiet small danger", about }),
+    mayCancel(proxy, job) && button("Cancel", () => cancel(proxy, job), { kind: "quiet small danger", about }),
   );
 }
 
@@ -169,7 +181,7 @@ function jobTable(proxy, jobs, query) {
   const { channel, name } = proxy;
   const state = chosenState(query);
   const mayRead = mayConsumeProxy(channel, name);
-  const mayCancel = may("publish", channel) || may("manage", channel);
+  const hasActions = may("manage", channel) || jobs.some((job) => mayCancel(proxy, job));
   const hasAttempts = ["", "running", "retrying", "spent"].includes(state);
   const age = (job) => (job.state === "finished" && job.age_ms === 0 ? muted("–") : duration(job.age_ms));
   return table({
@@ -187,7 +199,7 @@ function jobTable(proxy, jobs, query) {
       // `attempts` also counts snoozes and releases, which use up no attempt.
       hasAttempts && ["Attempts", (job) => count(job.failed_attempts + (job.state === "running" ? 1 : 0)), "number"],
       mayRead && hasAttempts && ["Last error", (job) => lastError(proxy, job), "wrapped"],
-      mayCancel && state !== "finished" && ["Actions", (job) => jobActions(proxy, job), hasAttempts ? "buttons stacked" : "buttons"],
+      hasActions && state !== "finished" && ["Actions", (job) => jobActions(proxy, job), hasAttempts ? "buttons stacked" : "buttons"],
     ],
   });
 }

@@ -27,7 +27,7 @@ function rightsFields(rights = {}) {
       "Publish",
       "publish",
       rights.publish,
-      "Channel names or patterns, such as orders, shop.*. It may also cancel anybody's jobs there.",
+      "Channel names or patterns, such as orders, shop.*. It may also cancel jobs there by their id or subject.",
     ),
     listField("Append", "append", rights.append, "Channels that it may only add events to"),
     listField(
