@@ -21,7 +21,7 @@ type QueueOptions struct {
 	// Update changes a property for which somebody has chosen another value. Otherwise Work then fails,
 	// and NewQueue logs the difference. A property without a chosen value is always set.
 	Update bool
-	// AcceptLosses lets a change lose events. Otherwise such a change is refused.
+	// AcceptLosses lets a change lose events. Otherwise it is not made: Work fails, and NewQueue logs it.
 	AcceptLosses bool
 }
 
@@ -89,6 +89,11 @@ func (q *Queue[T]) ensure(ctx context.Context, call caller, parts []queuePart, i
 		}
 		if e == nil && len(p.qos) > 0 {
 			e = q.apply(ctx, call, p, isWorker)
+			// With this status, the code means that the change needs consent.
+			if !isWorker && e.has(409) && e.Code == "not_allowed" {
+				q.warnOfKept(e.Message, "give the present values or none, or AcceptLosses")
+				continue
+			}
 		}
 		if e != nil {
 			return e
@@ -133,8 +138,12 @@ func (q *Queue[T]) apply(ctx context.Context, call caller, p queuePart, isWorker
 	if isWorker {
 		return e
 	}
-	q.client.warn(fmt.Sprintf("the queue %q keeps its present settings: %s", q.name, e.Message), "hint", e.Hint)
+	q.warnOfKept(e.Message, e.Hint)
 	return nil
+}
+
+func (q *Queue[T]) warnOfKept(reason, hint string) {
+	q.client.warn(fmt.Sprintf("the queue %q keeps its present settings: %s", q.name, reason), "hint", hint)
 }
 
 // guarded creates the queue once more if a call finds it removed.

@@ -194,9 +194,10 @@ func TestAChangeThatLosesJobsNeedsAUnitAndConsent(t *testing.T) {
 	must(q.EnqueueBatch(r.ctx, make([]Message[int], 3)))
 	says(t, r.EnsureChannel(r.ctx, r.name, &ChannelOptions{QoS: QoS{"timeout": 60}, Update: true}), "has no unit")
 	limited := &QueueOptions{QoS: QoS{"max_events_per_consumer": 1}, Update: true}
-	_, err := NewQueue[int](r.ctx, r.Client, r.name, limited)
-	says(t, err, "consent")
-	equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 3})
+	unconsenting := must(NewQueue[int](r.ctx, r.Client, r.name, limited))
+	must(unconsenting.Enqueue(r.ctx, 0, nil))
+	says(t, unconsenting.Work(r.ctx, func(context.Context, *Job[int]) error { return nil }, nil), "consent")
+	equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 4})
 	limited.AcceptLosses = true
 	must(NewQueue[int](r.ctx, r.Client, r.name, limited))
 	check(r.EnsureProxy(r.ctx, r.name, queueProxy, &ProxyOptions{QoS: limited.QoS}))

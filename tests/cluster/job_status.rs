@@ -325,9 +325,11 @@ async fn a_rust_queue_is_created_again_and_changes_its_settings_only_on_request(
 
     first.enqueue(&job("b", 1)).await.unwrap();
     let limited = QueueOptions::default().qos("max_events_per_consumer", 1).update(true);
-    let refusal = queue(&cluster, "", limited.clone()).await.ensure().await.unwrap_err();
+    let unconsenting = queue(&cluster, "", limited.clone()).await;
+    unconsenting.enqueue(&job("c", 1)).await.unwrap();
+    let refusal = unconsenting.worker().until_empty().run(|_| async { Ok(()) }).await.unwrap_err();
     assert!(refusal.to_string().contains("consent"), "{refusal}");
-    assert_eq!(first.backlog().await.unwrap().ready, 2);
+    assert_eq!(first.backlog().await.unwrap().ready, 3);
     queue(&cluster, "", limited.accept_losses(true)).await.ensure().await.unwrap();
 }
 

@@ -157,17 +157,25 @@ def test_a_property_that_cannot_be_set_raises(cluster: Cluster, client: Client, 
         user.queue(name, channel_qos={"on_same_subject": "keep_first"}).enqueue(1)
 
 
-def test_an_update_that_loses_jobs_needs_consent(client: Client, name: str) -> None:
+def test_a_queue_in_use_gets_its_first_retention_without_consent(client: Client, name: str) -> None:
+    client.queue(name).enqueue(1)
+    client.queue(name, channel_qos={"retention": "7d"}).work(lambda _: None, until_empty=True)
+    client.ensure_channel(name, qos={"retention": "7d"})
+
+
+def test_an_update_that_loses_jobs_needs_consent(
+    client: Client, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
     client.queue(name).enqueue_batch(map(NewEvent, range(3)))
     limited: dict[str, Any] = {"qos": {"max_events_per_consumer": 1}, "update": True}
-    for call in (
-        client.queue(name, **limited).ensure,
-        client.queue(name, qos=limited["qos"]).ensure,
-        lambda: client.ensure_proxy(name, "workers", **limited),
-    ):
+    for queue in (client.queue(name, **limited), client.queue(name, qos=limited["qos"])):
+        queue.enqueue(0)
         with pytest.raises(AqueductError, match="consent"):
-            call()
-    assert client.queue(name).backlog().ready == 3
+            queue.work(print, until_empty=True)
+    assert "keeps its settings: the change needs consent" in caplog.text
+    with pytest.raises(AqueductError, match="consent"):
+        client.ensure_proxy(name, "workers", **limited)
+    assert client.queue(name).backlog().ready == 5
     client.queue(name, **limited, accept_losses=True).ensure()
     client.ensure_proxy(name, "workers", qos=limited["qos"])
 

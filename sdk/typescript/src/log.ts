@@ -46,7 +46,7 @@ export class Log {
 
   /** Logs a warning about the program's settings, unless it was ever logged. */
   warnOnce({ message, hint }: Warning): void {
-    const text = `${message}; ${hint}`;
+    const text = hint ? `${message}; ${hint}` : message;
     if (this.#said.has(text)) return;
     if (this.#said.size === REMEMBERED_MAX) this.#said.clear();
     this.#said.add(text);
@@ -55,7 +55,7 @@ export class Log {
 
   /** Logs a warning, unless one with its `topic` was logged within the last minute. By default that is its text. */
   warn({ message, hint }: Warning, topic?: string): void {
-    const text = `${message}; ${hint}`;
+    const text = hint ? `${message}; ${hint}` : message;
     if (now() < (this.#quietUntil.get(topic ?? text) ?? 0)) return;
     if (this.#quietUntil.size === REMEMBERED_MAX) this.#quietUntil.clear();
     this.#quietUntil.set(topic ?? text, now() + QUIET_MS);

@@ -129,6 +129,15 @@ export class QueueSetup {
       if (!refusal.code.endsWith("_exists")) throw refusal;
     }
     if (Object.keys(part.qos).length === 0) return;
+    const refusal = await refusalOf(this.#change(send, part, isWorker), 409);
+    if (!refusal) return;
+    // With this status, the code means that the change needs consent.
+    if (isWorker || refusal.code !== "not_allowed") throw refusal;
+    this.#warn(refusal, "give the present values or none, or acceptLosses: true");
+  }
+
+  /** Gives a part that exists its properties. */
+  async #change(send: Send, part: Part, isWorker: boolean): Promise<void> {
     const { update } = this.#changes;
     const statuses = !update ? [403, 409] : isWorker ? [] : [403];
     if (!(await refusalOf(part.ensure(send, part.qos, this.#changes), ...statuses))) return;
@@ -137,6 +146,10 @@ export class QueueSetup {
     if (!refusal) return;
     const hint = "give the present values or none, or update: true as a user with the right manage";
     if (isWorker) throw new AqueductError({ code: refusal.code, message: refusal.message, hint }, refusal.status);
+    this.#warn(refusal, hint);
+  }
+
+  #warn(refusal: AqueductError, hint: string): void {
     this.log.warnOnce({ message: `queue '${this.name}' keeps its present settings: ${refusal.message}`, hint });
   }
 }

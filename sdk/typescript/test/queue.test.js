@@ -73,11 +73,15 @@ testIn(
   },
 );
 
-testIn([CLUSTER], "an update that loses jobs needs consent", async ({ client, name }) => {
+testIn([CLUSTER], "an update that loses jobs needs consent", async ({ client, name, logged }) => {
   await client.queue(name).enqueueBatch(events([1, 2, 3]));
   const qos = { max_events_per_consumer: 1 };
-  for (const update of [true, false]) await assert.rejects(client.queue(name, { qos, update }).ensure(), /consent/);
-  assert.equal((await client.queue(name).backlog()).ready, 3);
+  for (const update of [true, false]) {
+    await client.queue(name, { qos, update }).enqueue(0);
+    await assert.rejects(client.queue(name, { qos, update }).work(never, drain), /consent/);
+  }
+  assert.ok(count(logged, /keeps its present settings.*consent.*acceptLosses/) > 0);
+  assert.equal((await client.queue(name).backlog()).ready, 5);
   await client.queue(name, { qos, update: true, acceptLosses: true }).ensure();
   await client.ensureProxy(name, "workers", { qos });
 });

@@ -44,7 +44,8 @@ pub struct QueueOptions {
     /// Whether to change a property for which somebody has chosen another value. Otherwise a worker then ends
     /// with an error, and other calls log the difference. A property without a chosen value is always set.
     pub update: bool,
-    /// Whether a change may lose events. Otherwise such a change is refused.
+    /// Whether a change may lose events. Otherwise it is not made: a worker ends with an error, and other calls
+    /// log it.
     pub accept_losses: bool,
     pub(super) trace: Option<Propagation>,
 }
@@ -163,7 +164,7 @@ impl QueueOptions {
             return Ok(());
         }
         if self.update {
-            match self.change(admin, &target, given).await {
+            match self.change(admin, &target, given, role).await {
                 Err(AdminError::Refused(why)) if role == Role::Caller && lacks_right(&why) => {}
                 changed => return changed,
             }
@@ -171,7 +172,7 @@ impl QueueOptions {
         let (chosen, unchosen): (QosSpec, QosSpec) =
             differing.into_iter().partition(|(name, _)| is_chosen(&values, name, defaults));
         if !unchosen.is_empty() {
-            self.change(admin, &target, &unchosen).await?;
+            self.change(admin, &target, &unchosen, role).await?;
         }
         if chosen.is_empty() {
             return Ok(());
@@ -192,9 +193,17 @@ impl QueueOptions {
         admin: &Admin,
         target: &Target,
         qos: &QosSpec,
+        role: Role,
     ) -> Result<(), AdminError> {
         let admin = if self.accept_losses { admin.accepting_losses() } else { admin.clone() };
-        admin.change_qos_as_text(target, qos).await.map(drop)
+        match admin.change_qos_as_text(target, qos).await {
+            Err(AdminError::Refused(why)) if role == Role::Caller && needs_consent(&why) => {
+                let hint = "give the present values or none, or set QueueOptions::accept_losses";
+                tracing::warn!("{target} keeps its values: {}; {hint}", why.message);
+                Ok(())
+            }
+            changed => changed.map(drop),
+        }
     }
 }
 
@@ -230,9 +239,11 @@ async fn create(admin: &Admin, target: &Target, qos: QosSpec) -> Result<(), Admi
 
 /// A quota and a change that needs consent are refused with the same code.
 fn lacks_right(rejection: &Rejection) -> bool {
-    rejection.code == Code::NotAllowed
-        && rejection.quota().is_none()
-        && !matches!(rejection.cause(), Some(Cause::NeedsConsent))
+    rejection.code == Code::NotAllowed && rejection.quota().is_none() && !needs_consent(rejection)
+}
+
+fn needs_consent(rejection: &Rejection) -> bool {
+    matches!(rejection.cause(), Some(Cause::NeedsConsent))
 }
 
 /// Whether a property has a stored value, other than the default that a new queue gets.

@@ -145,7 +145,7 @@ class Nodes:
 
     def warn(self, warning: Mapping[str, str]) -> None:
         """Logs a warning, unless it was logged within the last minute."""
-        text = f"{warning['message']}; {warning['hint']}"
+        text = "; ".join(filter(None, (warning["message"], warning["hint"])))
         if time.monotonic() > self._quiet_until.get(text, -math.inf):
             if len(self._quiet_until) >= WARNINGS_KEPT:
                 self._quiet_until.clear()

@@ -95,6 +95,23 @@ class QueueSetup:
             if is_optional:
                 return
             raise unseen
+        try:
+            await self._change(session, is_worker, path, ensure, defaults, given)
+        except AqueductError as error:
+            if is_worker or not _needs_consent(error):
+                raise
+            self._warn(error, "give the present values or none, or accept_losses=True")
+
+    async def _change(
+        self,
+        session: Session,
+        is_worker: bool,
+        path: str,
+        ensure: Ensure,
+        defaults: Qos,
+        given: Qos,
+    ) -> None:
+        """Gives a part that exists its properties."""
         refusal = await _refusal(ensure(given, self._changes)) if given else None
         if refusal is None:
             return
@@ -106,9 +123,12 @@ class QueueSetup:
             hint = "give the present values or none, or update=True as a user with the right manage"
             if is_worker:
                 raise AqueductError(refusal.code, refusal.message, hint, refusal.status)
-            _mistakes.warn_once(
-                f"the queue {self.name!r} keeps its settings: {refusal.message}; {hint}"
-            )
+            self._warn(refusal, hint)
+
+    def _warn(self, refusal: AqueductError, hint: str) -> None:
+        _mistakes.warn_once(
+            f"the queue {self.name!r} keeps its settings: {refusal.message}; {hint}"
+        )
 
 
 async def _unchosen(session: Session, path: str, ensure: Ensure, defaults: Qos, given: Qos) -> Qos:
@@ -119,6 +139,10 @@ async def _unchosen(session: Session, path: str, ensure: Ensure, defaults: Qos, 
         if not await _refusal(ensure({name: default}, Changes())):
             chosen.discard(_admin.plain_name(name))
     return {name: of for name, of in given.items() if _admin.plain_name(name) not in chosen}
+
+
+def _needs_consent(error: AqueductError) -> bool:
+    return error.code == "not_allowed" and error.status == 409
 
 
 def _lacks_right(error: AqueductError) -> bool:

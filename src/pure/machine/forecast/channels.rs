@@ -113,7 +113,9 @@ impl Comparison<'_> {
                 old.retained().events.saturating_sub(new.retained().events).min(trimmed),
             );
         }
-        if is_stricter(was.age_ms, is.age_ms) {
+        // The default limits promise no time, so an age that replaces them takes only what is older already.
+        let replaces_defaults = !old.has_chosen_history() && most == 0;
+        if is_stricter(was.age_ms, is.age_ms) && !replaces_defaults {
             self.add_later(LossKind::History, old, history_length(new), AT_NEW_AGE, step);
         }
     }

@@ -280,13 +280,17 @@ fn a_change_loses_what_its_forecast_says() {
             // The new letter needs a place too.
             assert!(extra.abs_diff(exact) <= 1, "{extra} dead letters, {context}");
         }
+        // Events that later reach the first age that somebody has chosen go by that choice.
+        let is_first_age = !channel(&kept.world).has_chosen_history()
+            && channel(&changed.world).admission().history.age_ms > 0
+            && expected(&losses, LossKind::History, None).0 == 0;
         for ms in [0, 60_000] {
             kept.work_after(ms);
             changed.work_after(ms);
             for (kind, proxy, events) in lost(&kept.holdings(), &changed.holdings()) {
                 let (_, most) = expected(&losses, kind, proxy);
                 assert!(
-                    events <= most,
+                    events <= most || (is_first_age && kind == LossKind::History),
                     "{events} of {kind:?} at {proxy:?} after {ms} ms, {context}"
                 );
             }
@@ -325,4 +329,21 @@ fn setting_every_definition_to_what_it_is_forecasts_nothing() {
         commands.iter().enumerate().for_each(|(step, command)| trial.apply(step, command).unwrap());
         assert_eq!(trial.finish().forecast.losses, [], "seed {seed}");
     }
+}
+
+#[test]
+fn a_first_history_age_loses_only_the_events_that_are_older() {
+    let forecast = |chosen: &[(QosKey, i64)], after_ms: u64| {
+        let mut leader = Leader::new(chosen);
+        publish(&mut leader.world, &[event("s", 0), event("t", 0)]);
+        leader.work_after(after_ms);
+        let settings = vec![(QosKey::RETENTION, Some(3_600_000))];
+        let mut trial = Trial::new(leader.world.machine.clone(), None, leader.now);
+        trial.apply(0, &Command::ChangeQos { target: Target::Channel(CHANNEL), settings }).unwrap();
+        expected(&trial.finish().forecast.losses, LossKind::History, None)
+    };
+    assert_eq!(forecast(&[], 0), (0, 0));
+    assert_eq!(forecast(&[], 7_200_000), (2, 2));
+    assert_eq!(forecast(&[(QosKey::RETENTION, 7_200_000)], 0), (0, 2));
+    assert_eq!(forecast(&[(QosKey::HISTORY_EVENTS, 100)], 0), (0, 2));
 }

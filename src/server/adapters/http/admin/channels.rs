@@ -106,7 +106,9 @@ fn compare(existing: Answer<ChannelReport>, qos: &Qos, warnings: Warnings) -> Re
     };
     let channel = &existing.value.name;
     let message = format!("channel '{channel}' exists with other properties: {difference}");
-    let hint = format!("PATCH /v1/channels/{channel}/qos changes its properties");
+    let hint = format!(
+        "PATCH /v1/channels/{channel}/qos changes its properties, and so does the option `update` of a client package"
+    );
     Err(Rejection::new(Code::ChannelExists, message).hint(hint).into())
 }
 
