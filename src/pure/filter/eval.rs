@@ -26,6 +26,8 @@ pub(super) enum Problem {
     Missing,
     MalformedHeader,
     BinaryBody,
+    /// The event did not pass, and the filter has looked for a value in such a body.
+    MalformedJson,
     NotBoolean,
     NotNumber,
     NotInteger,
@@ -59,11 +61,19 @@ impl Problem {
 pub(super) struct Evaluator<'s, 'e> {
     pub subject: &'s Subject<'e>,
     pub steps: usize,
+    /// Whether it has looked in the body for a value, and found none.
+    has_missed_data: bool,
 }
 
 impl<'s, 'e> Evaluator<'s, 'e> {
     pub fn new(subject: &'s Subject<'e>) -> Evaluator<'s, 'e> {
-        Evaluator { subject, steps: 0 }
+        Evaluator { subject, steps: 0, has_missed_data: false }
+    }
+
+    /// Whether it has looked for a value in a body that is meant as JSON, and does not parse.
+    #[inline]
+    pub fn has_met_malformed_json(&self) -> bool {
+        self.has_missed_data && self.subject.is_malformed_json()
     }
 
     /// Counts work that is about to be done, and fails if it is too much.
@@ -74,13 +84,18 @@ impl<'s, 'e> Evaluator<'s, 'e> {
     }
 
     /// The value of a whole filter. No event passes once a condition that `AND` joins is unknown, so an
-    /// error in a later one does not count.
+    /// error in a later one does not count. Malformed JSON is an error only if the event does not pass
+    /// without its values.
     #[inline]
     pub fn result<'f: 's>(&mut self, root: &'f Expr) -> Result<Scalar<'s>, Fault<'f>> {
-        self.value(root).map_err(|fault| match root.kind {
+        let value = self.value(root).map_err(|fault| match root.kind {
             Kind::Logic(..) if !fault.is_unknown() => self.unknown_condition(root).unwrap_or(fault),
             _ => fault,
-        })
+        });
+        if self.has_met_malformed_json() && !matches!(value, Ok(Scalar::Bool(true))) {
+            return Err(Problem::MalformedJson.at(root));
+        }
+        value
     }
 
     /// The first condition of `root` that is not true, if that is unknown.
@@ -100,7 +115,9 @@ impl<'s, 'e> Evaluator<'s, 'e> {
         match &expr.kind {
             Kind::Literal(value) => Ok(value.borrowed()),
             Kind::Read(read) => {
-                self.subject.read(&read.place, &mut self.steps).map_err(|problem| problem.at(expr))
+                let value = self.subject.read(&read.place, &mut self.steps);
+                self.has_missed_data |= value.is_err() && matches!(read.place, Place::Data(_));
+                value.map_err(|problem| problem.at(expr))
             }
             Kind::Negate(_) | Kind::Arithmetic(..) | Kind::Call { .. } => self.compute(expr),
             _ => self.truth(expr).map(Scalar::Bool),
@@ -122,10 +139,11 @@ impl<'s, 'e> Evaluator<'s, 'e> {
     pub fn truth<'f: 's>(&mut self, expr: &'f Expr) -> Result<bool, Fault<'f>> {
         self.charge(NODE_STEPS, expr)?;
         match &expr.kind {
-            Kind::Exists(read) => self
-                .subject
-                .exists(&read.place, &mut self.steps)
-                .map_err(|problem| problem.at(expr)),
+            Kind::Exists(read) => {
+                let exists = self.subject.exists(&read.place, &mut self.steps);
+                self.has_missed_data |= exists == Ok(false) && matches!(read.place, Place::Data(_));
+                exists.map_err(|problem| problem.at(expr))
+            }
             Kind::Not(operand) => self.not(operand),
             Kind::Logic(first, rest) => self.logic(first, rest),
             Kind::Compare(left, comparison, right) => self.compare(left, *comparison, right),
@@ -246,7 +264,10 @@ impl<'s, 'e> Evaluator<'s, 'e> {
                 (Ok(Scalar::Text(text)), Scalar::Text(other)) if !comparison.is_ordering() => {
                     return Ok((text == other) == (comparison == Comparison::Equal));
                 }
-                (Err(problem), _) => return Err(problem.at(left)),
+                (Err(problem), _) => {
+                    self.has_missed_data |= matches!(read.place, Place::Data(_));
+                    return Err(problem.at(left));
+                }
                 _ => {}
             }
         }
@@ -300,6 +321,7 @@ impl<'s, 'e> Evaluator<'s, 'e> {
             }
             _ => None,
         };
+        self.has_missed_data |= json.is_none();
         let found = json.ok_or(Problem::Missing.at(list))?.contains(&wanted, &mut self.steps);
         self.charge(NODE_STEPS, list)?;
         found.ok_or(Problem::NotList.at(list))

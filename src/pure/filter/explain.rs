@@ -168,6 +168,7 @@ impl Filter {
             Problem::NotInteger => is_not("an integer of 32 bits"),
             Problem::NotList => is_not("a list"),
             Problem::BinaryBody => ("cast", "the body is neither JSON nor text in UTF-8".into()),
+            Problem::MalformedJson => ("cast", "the body is not valid JSON".into()),
             Problem::DivisionByZero => ("math", format!("{quote} divides by zero")),
             Problem::OutOfRange => ("math", format!("the result of {quote} is out of range")),
             Problem::NoAbsoluteValue => ("math", format!("{quote} does not fit in 32 bits")),

@@ -169,7 +169,8 @@ impl Group {
         *steps += evaluator.steps;
         // Near the limit, a member's further steps decide whether its evaluation fails.
         let is_far_from_limit = evaluator.steps < EVALUATION_STEPS_MAX / 4;
-        found.ok().filter(|_| is_far_from_limit).unwrap_or(&self.members)
+        let is_certain = is_far_from_limit && !evaluator.has_met_malformed_json();
+        found.ok().filter(|_| is_certain).unwrap_or(&self.members)
     }
 
     fn look_up<'g: 's, 's>(

@@ -26,6 +26,10 @@ const DEFAULT_TYPE: &str = "event";
 const CHECKED: [&str; 3] = ["source", "time", "dataschema"];
 /// The steps of passing over one entry of the header.
 const ENTRY_STEPS: usize = 8;
+/// The content type that `curl -d` gives any body, so that it says nothing.
+const CURL_TYPE: &str = "application/x-www-form-urlencoded";
+/// The bytes at the start of a body that tell text from binary data.
+const TEXT_START_BYTES: usize = 16;
 
 /// An event under evaluation. It scans its header and its body when a filter first needs them.
 #[derive(Debug)]
@@ -39,6 +43,7 @@ pub struct Subject<'a> {
     packed: OnceCell<Box<Packed>>,
     text: OnceCell<Option<&'a str>>,
     document: OnceCell<Option<Document<'a>>>,
+    is_meant_as_json: OnceCell<bool>,
 }
 
 /// The attributes that carry what a CloudEvent cannot express.
@@ -61,6 +66,7 @@ impl<'a> Subject<'a> {
             packed: OnceCell::new(),
             text: OnceCell::new(),
             document: OnceCell::new(),
+            is_meant_as_json: OnceCell::new(),
         }
     }
 
@@ -109,6 +115,17 @@ impl<'a> Subject<'a> {
 
     pub(super) fn is_json(&self) -> bool {
         self.document().is_some()
+    }
+
+    /// Whether the body does not parse, although its content type is JSON, or it has none and looks like JSON.
+    pub(super) fn is_malformed_json(&self) -> bool {
+        let is_meant = || {
+            let header = self.header(&mut 0).ok();
+            let media = header.and_then(|header| header.texts("datacontenttype").next());
+            let media = media.filter(|media| !media.starts_with(CURL_TYPE));
+            media.map_or_else(|| looks_like_json(self.body()), Header::is_json_media_type)
+        };
+        !self.is_json() && !self.body().is_empty() && *self.is_meant_as_json.get_or_init(is_meant)
     }
 
     /// Whether the event has no recipients, or has `cluster` among them.
@@ -222,6 +239,13 @@ impl<'a> Subject<'a> {
         };
         self.packed.get_or_init(|| convert().unwrap_or_default())
     }
+}
+
+/// Whether a body is text that begins like an object, or is in brackets. A line of a log often only begins with one.
+fn looks_like_json(body: &[u8]) -> bool {
+    let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii();
+    let is_text = |byte: &u8| !byte.is_ascii_control() || byte.is_ascii_whitespace();
+    matches!(text, [b'{', ..] | [b'[', .., b']']) && text.iter().take(TEXT_START_BYTES).all(is_text)
 }
 
 fn partition_key<'a>(header: &HeaderRef<'a>) -> Option<Stored<'a>> {

@@ -186,6 +186,14 @@ fn essence(media: &str) -> String {
     media.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
+impl crate::Header {
+    /// Whether a `datacontenttype` says that the body is JSON.
+    #[doc(hidden)]
+    pub fn is_json_media_type(media: &str) -> bool {
+        is_json(media)
+    }
+}
+
 /// Whether a media type is `*/json` or `*/*+json`.
 fn is_json(media: &str) -> bool {
     ends_with_one_of(media, &["/json", "+json"])

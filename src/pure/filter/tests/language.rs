@@ -159,7 +159,7 @@ fn paths_reach_into_json() {
 fn bare_data_is_the_body() {
     let cases: [(&[u8], _, _); 7] = [
         (b"disk full", "'disk full'", "true"),
-        (b"{\"a\":1", "'{\"a\":1'", "true"),
+        (b"[1] done", "'[1] done'", "true"),
         (b" 42\n", "42", "true"),
         (b"\"hi\"", "'hi'", "true"),
         (b"null", "missingAttribute", "false"),
@@ -169,6 +169,42 @@ fn bare_data_is_the_body() {
     for (body, value, exists) in cases {
         let results = ["data", "EXISTS data", "data.a"].map(|e| result(e, &event(&[], body)));
         assert_eq!(results, [value, exists, "missingAttribute"]);
+    }
+}
+
+#[test]
+fn malformed_json_is_an_error_if_the_event_does_not_pass_without_it() {
+    let table = r#"
+        data.total > 5 → cast
+        5 < data.total → cast
+        1 IN data.list → cast
+        EXISTS data.total AND data.total > 5 → cast
+        data.total > 5 OR TRUE
+        NOT EXISTS data.total
+        FALSE AND data.total > 5 → false
+        none = 1 → missingAttribute
+        data → '{"total": 900,}'
+    "#;
+    check_results(&event(&[], r#"{"total": 900,}"#), table);
+}
+
+#[test]
+fn a_body_is_meant_as_json_by_its_content_type_or_else_by_its_looks() {
+    for (media, body, expected) in [
+        (Some("application/json"), "total=900", "cast"),
+        (Some("application/Problem+JSON; charset=utf-8"), r#"{"a": NaN}"#, "cast"),
+        (Some("application/x-www-form-urlencoded"), r#"{"a": NaN}"#, "cast"),
+        (None, "\u{feff} {'a': 1}", "cast"),
+        (None, "[1, NaN]\n", "cast"),
+        (Some("application/json"), "", "missingAttribute"),
+        (Some("text/plain"), r#"{"a": NaN}"#, "missingAttribute"),
+        (None, "[warning] disk full", "missingAttribute"),
+        (None, "{\0\0\0", "missingAttribute"),
+    ] {
+        let variable = Vec::from_iter(media.map(|media| ("datacontenttype".into(), text(media))));
+        let header = Header { variable, ..Header::default() };
+        let event = Event { header, ..Event::of_body(body) }.encode().unwrap();
+        assert_eq!(result("data.a = 1", &event), expected, "{media:?} {body}");
     }
 }
 

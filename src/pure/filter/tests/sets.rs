@@ -181,6 +181,20 @@ fn an_unknown_result_is_an_error_only_for_a_proxy_that_keeps_such_events() {
 }
 
 #[test]
+fn malformed_json_makes_a_dead_letter_also_for_members_of_a_group() {
+    let selectors = [1, 2].map(|n| {
+        let own = subscription(None, Some(&format!("EXISTS data.c AND data.c = {n}")));
+        let interest = Interest { own, ..Interest::default() };
+        Arc::new(Selector::of_proxy(interest, OnFilterError::DeadLetter, false))
+    });
+    let events = [(1, event(&[], "text")), (2, event(&[], r#"{"c": 1,}"#))];
+    let found = SelectorSet::new(selectors.to_vec()).evaluate(&EVERYONE, &origin(), &events);
+    let letters = vec![(2, "filter error (cast): the body is not valid JSON".to_string())];
+    let found = Vec::from_iter(found.into_iter().map(|(_, matches)| matches.dead_letters));
+    assert_eq!(found, [letters.clone(), letters]);
+}
+
+#[test]
 fn a_name_is_lacking_after_many_events_without_it_until_one_has_it() {
     let filters = ["c = 1", "c = 2", "n = 1 OR data.totl > 5", "EXISTS x AND x > 1"];
     let selectors = filters.map(|filter| {
