@@ -10,7 +10,7 @@ use crate::args::{Common, Filter, FilterTarget};
 use crate::server::actions;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, expression, output};
-use crate::types::{Level, Side};
+use crate::types::{Level, Side, advice};
 use crate::wire::admin::{ChannelFilters, FilterChanged};
 
 /// Runs a `filter` command.
@@ -48,9 +48,30 @@ async fn change(
         None => Some(admin.set_filter(&target, None).await?),
     };
     if let Some(answer) = answer {
-        output::result(review.common.output, &answer, |answer| changed(&answer.value));
+        let way_back = way_back(&admin, &answer.value).await.unwrap_or_default();
+        output::result(review.common.output, &answer, |answer| changed(&answer.value) + &way_back);
     }
     Ok(())
+}
+
+/// A paragraph on how a proxy gets the events that its former filter has dropped, if it has dropped any.
+async fn way_back(admin: &connect::Admin, change: &FilterChanged) -> Option<String> {
+    let FilterChanged { channel, level, name, old_filter, .. } = change;
+    if *level == Level::SupplierAdmin || old_filter.is_none() {
+        return None;
+    }
+    let report = admin.channel(channel).await.ok()?.value;
+    let proxy = report.proxies.iter().find(|proxy| {
+        let owner = if *level == Level::Proxy { &proxy.name } else { &proxy.admin };
+        owner == name && proxy.filtered > 0
+    })?;
+    let start = (report.last_seq + 1).saturating_sub(proxy.offered);
+    Some(format!(
+        "\n\nproxy {} has filtered out {}; to judge the retained ones again, run {}",
+        proxy.name,
+        output::events(proxy.filtered),
+        advice!(proxy_seek, channel, proxy.name, start)
+    ))
 }
 
 fn changed(change: &FilterChanged) -> String {

@@ -167,7 +167,7 @@ table! {
     INACTIVITY_EXPIRY = 36, since 0, "inactivity_expiry" "InactivityExpiry", number(0, AGE_MS, "ms"), default 0, ABOVE_EVENT,
         "time without a client after which a proxy is deleted; 0: never";
     ON_FILTER_ERROR = 37, since 13, "on_filter_error" "OnFilterError", Domain::Word(&["skip", "deliver", "dead_letter"]), default 2, ABOVE_EVENT,
-        "what happens to an event for which a filter fails with an error; skip: it is settled as filtered";
+        "what happens to an event for which a filter fails with an error; skip: it is settled as filtered. Once it is set, a missing value is an error too, unless it is skip";
     DEDUP_IDS = 38, since 13, "dedup_ids" "DedupIds", number(1, limits::DEDUP_KEYS_CEILING as i64, "ids"), default limits::DEDUP_KEYS_CEILING as i64, CHANNEL,
         "maximum number of ids remembered for deduplication; above it, the oldest are forgotten before dedup_window ends";
     DEAD_LETTER_CHANNEL = 39, since 14, "dead_letter_channel" "DeadLetterChannel", CHANNEL_NAMES, default 0, &[Level::Proxy],

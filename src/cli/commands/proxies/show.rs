@@ -10,7 +10,9 @@ use crate::commands::webhook::report as webhooks;
 use crate::server::reports::FilterFields;
 use crate::support::exit::Failure;
 use crate::support::{connect, output};
-use crate::types::{Code, Name, PropertyValues, Rejection, Subscription};
+use crate::types::{
+    Code, Name, OnFilterError, PropertyValues, QosKey, QosSource, Rejection, Subscription,
+};
 use crate::wire::admin::{ProxyBacklog, ProxyReport, WebhookReport};
 
 /// The output of `proxy show`: the proxy and its effective QoS.
@@ -101,6 +103,21 @@ fn backlog_line(ProxyBacklog { ready, leased, delayed, .. }: ProxyBacklog) -> St
     format!("backlog    {ready} ready, {leased} leased, {delayed} delayed\n")
 }
 
+/// The line about events that lack a value which a filter reads. The value of `on_filter_error` does not tell.
+fn unknown_line(ProxyDetail { filters, properties, .. }: &ProxyDetail) -> &'static str {
+    let is_set = properties.iter().any(|of| {
+        of.property == QosKey::ON_FILTER_ERROR && of.effective_from != QosSource::Default
+    });
+    if filters.filter.is_none() && filters.admin_filter.is_none() {
+        ""
+    } else if is_set && filters.on_filter_error != OnFilterError::Skip {
+        "unknown    an event that lacks a value is an error too, because on_filter_error is set\n"
+    } else {
+        "unknown    an event that lacks a value is filtered out; setting on_filter_error to dead_letter or \
+         deliver makes it an error\n"
+    }
+}
+
 fn detail_text(shown: &ProxyDetail) -> String {
     let proxy = &shown.proxy;
     let count = output::count;
@@ -124,7 +141,7 @@ fn detail_text(shown: &ProxyDetail) -> String {
             ),
         },
         filter_lines(&shown.filters),
-        error_line(&shown.filters),
+        error_line(&shown.filters) + unknown_line(shown),
         shown.webhook.as_ref().map(webhooks::lines).unwrap_or_default(),
         count(proxy.offered),
         count(proxy.acked),

@@ -179,7 +179,7 @@ impl NewFilter {
         };
         Rejection::new(Code::BadRequest, format!("the filter reads {name}, which {which}")).hint(format!(
             "correct the name: data.x is in the body, x is a field, and 'x' is a text. If only later events \
-             have it, write EXISTS {name} AND … before its test, or set on_filter_error"
+             have it, write its test as (EXISTS {name} AND …)"
         ))
     }
 }
