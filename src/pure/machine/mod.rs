@@ -140,6 +140,7 @@ pub use level::ProtocolLevel;
 pub use old_rules::{OldRule, SWITCHED_OFF};
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;
+pub use proxy::mistyped::MistypedPattern;
 pub use proxy::outcomes::RecordedOutcome;
 pub use proxy::spent::{LetterNote, SpentJobs};
 pub use quotas::{QuotaAccount, unknown_quota};

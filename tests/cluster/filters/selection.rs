@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::steps::{fails, ledger, order, orders, publish, receive_all, region, run, those, words};
-use crate::support::{cluster, finish, seqs};
+use crate::support::{both, cluster, finish, seqs};
 
 #[tokio::test]
 async fn durable_consumers_get_what_passes_their_own_and_their_admins_filter() {
@@ -112,4 +112,31 @@ async fn a_best_effort_channel_is_filtered_by_each_leader() {
             cluster.replace_leader().await;
         }
     }
+}
+
+#[tokio::test]
+async fn a_corrected_filter_names_the_seek_and_show_says_what_a_missing_value_does() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "proxy create default p --filter sise>1").await;
+    run(&cluster, "pub default x --field size=5 --count 3").await;
+    ledger(&cluster, "default", "p", json!({"filtered": 3})).await;
+    let text = both(&cluster.run(&["filter", "set", "default", "size>1", "--proxy", "p"]).await);
+    assert!(text.contains("proxy seek default p --from seq:1`"), "{text}");
+    run(&cluster, "proxy seek default p --from seq:1").await;
+    assert_eq!(receive_all(&cluster, "default", "p").await, [1, 2, 3].into());
+
+    let show = ["proxy", "show", "default", "p"];
+    assert!(both(&cluster.run(&show).await).contains("lacks a value is filtered out"));
+    run(&cluster, "qos set default on_filter_error=dead_letter").await;
+    assert!(both(&cluster.run(&show).await).contains("lacks a value is an error too"));
+}
+
+#[tokio::test]
+async fn a_mistyped_type_is_reported_until_its_proxy_has_worked_on_an_event() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "proxy create default rare --type order.refunded").await;
+    run(&cluster, "pub default x --type order.placed").await;
+    let create = ["proxy", "create", "default", "typo", "--type", "order.plcaed", "--from", "all"];
+    let said = both(&cluster.run(&create).await);
+    assert!(said.contains("type 'order.plcaed', but some have 'order.placed'"), "{said}");
 }

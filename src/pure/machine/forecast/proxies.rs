@@ -55,6 +55,9 @@ impl Comparison<'_> {
                 continue;
             };
             let is = Consumer { machine: after, channel: new, proxy: successor };
+            if !successor.types().iter().eq(proxy.types().iter()) {
+                self.warn_of_typo(is, step);
+            }
             let mut risks = is.risks_since(was);
             if successor.id() != proxy.id() {
                 let skipped = was.pending_before(successor.floor());
@@ -76,6 +79,7 @@ impl Comparison<'_> {
             let is = Consumer { machine: after, channel: new, proxy };
             let step = self.causes.step_of_proxy(proxy);
             self.warn_of_expiry(is, step);
+            self.warn_of_typo(is, step);
             if is.excess() > 0 {
                 let why = format!("max_events_per_consumer discards {} of them", is.excess());
                 self.warn(is, &why, step);
@@ -105,6 +109,16 @@ impl Comparison<'_> {
                 is.channel.name()
             );
             self.effects.forecast.warnings.push(ForecastWarning::new(message, "", step));
+        }
+    }
+
+    fn warn_of_typo(&mut self, is: Consumer, step: usize) {
+        if let Some(typo) = is.machine.mistyped_pattern(is.proxy) {
+            let (proxy, channel) = (is.proxy.name(), is.channel.name());
+            let message =
+                format!("proxy '{proxy}' of channel '{channel}' may have a mistyped type: {typo}");
+            let hint = "check its spelling, because the events of other types are filtered out";
+            self.effects.forecast.warnings.push(ForecastWarning::new(message, hint, step));
         }
     }
 

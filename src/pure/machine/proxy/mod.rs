@@ -2,6 +2,7 @@
 
 pub mod filter;
 pub mod ledger;
+pub mod mistyped;
 pub mod outcomes;
 pub mod sequences;
 pub mod settled;

@@ -28,6 +28,7 @@ pub(super) fn candidates(
                 || machine.pending(proxy) > 0
                 || proxy.counts().get(Outcome::DeadLettered) > 0
                 || (proxy.content_filter().is_some() && proxy.counts().get(Outcome::Filtered) > 0)
+                || proxy.has_only_filtered()
             {
                 ids.push(proxy.id());
             }
