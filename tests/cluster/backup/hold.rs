@@ -89,10 +89,13 @@ async fn only_root_is_accepted_until_the_release_and_a_user_that_waits_then_gets
         http(cluster).token(&former).get("/v1/channels/default/events").await
     };
     assert_eq!(list(&cluster).await.json(503)["error"]["cause"]["kind"], "held");
-    for words in [&["pub", "default", "early"][..], &["user", "whoami"]] {
+    for words in [&["pub", "default", "early"][..], &["user", "whoami"], &["cluster", "release"]] {
         let words = [words, &["--token-file", &token_file, "--timeout", "1"]].concat();
         let refused = cluster.run(&words).await;
-        assert!(!refused.status.success() && both(&refused).contains(HELD), "{}", both(&refused));
+        let said = both(&refused);
+        assert!(!refused.status.success() && said.contains(HELD), "{said}");
+        assert!(said.contains("the nodes' client token"), "{said}");
+        assert!(!said.contains("no leader was") && !said.contains("no server answered"), "{said}");
     }
 
     let token = member["token"].as_str().expect("a token");

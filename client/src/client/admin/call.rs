@@ -369,6 +369,13 @@ impl<N: Net> AdminClient<N> {
                 Err(DialError::Refused { rejection, .. }) if !rejection.code.retryable() => {
                     return Err(Failed::Transient(AdminError::Refused(rejection)));
                 }
+                // The cluster answers, so this is no outage. Another node may know of the release.
+                Err(DialError::Refused { rejection, .. })
+                    if rejection.cause() == Some(&Cause::Held) =>
+                {
+                    self.lock().search.failed();
+                    return Err(Failed::Transient(AdminError::Refused(rejection)));
+                }
                 Err(error @ DialError::Refused { .. }) => refusal = Some(error.to_string()),
                 Err(error) => last = error.to_string(),
             }

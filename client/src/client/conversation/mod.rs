@@ -126,7 +126,7 @@ pub struct Conversation {
     loss_cause: Option<Cause>,
     /// The reason why the previous connection was lost.
     last_loss: String,
-    /// The last refusal at a limit on connections, since the previous connection.
+    /// The last refusal at a limit on connections or by a held cluster, since the previous connection.
     limit_refusal: Option<Rejection>,
 }
 
@@ -404,7 +404,7 @@ impl Conversation {
         let is_final = self.link.is_final(&rejection);
         self.loss_cause = rejection.cause().cloned();
         self.disconnected(rejection.to_string(), now);
-        if rejection.code == Code::Overloaded {
+        if rejection.code == Code::Overloaded || rejection.cause() == Some(&Cause::Held) {
             // A missed deadline names this refusal first, and need not repeat it as the last problem.
             self.last_loss.clear();
             self.limit_refusal = Some(rejection.clone());
@@ -538,7 +538,7 @@ impl Conversation {
         }
     }
 
-    /// The error for a missed deadline. A limit that kept the client out comes first, as the cause.
+    /// The error for a missed deadline. A limit or a hold that kept the client out comes first, as the cause.
     fn no_answer(&self, what: &str) -> Rejection {
         let (mut message, hint) = match &self.limit_refusal {
             Some(refusal) => (refusal.message.clone(), refusal.hint.as_str()),
