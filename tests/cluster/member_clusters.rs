@@ -135,6 +135,8 @@ async fn a_member_does_what_it_may_and_nothing_else_through_any_node() {
     let eu = &set["clusters"][0];
     assert_eq!((&eu["publish"], &eu["consume"]), (&json!(["ord*"]), &json!(["orders"])));
     global.refused(0, &["sub", "default", "--idle-exit", "1"], "not_allowed").await;
+    let said = both(&global.run(0, "eu", &["sub", "default", "--idle-exit", "1"]).await);
+    assert!(said.contains("aqueduct clusters set eu --consume default`"), "{said}");
     let read = global.run(1, "eu", &["sub", "orders", "--from", "all", "--max", "1"]).await;
     assert!(read.status.success(), "{}", both(&read));
 

@@ -52,10 +52,17 @@ async fn an_upgrade_is_finished_only_by_the_command_and_when_all_nodes_speak_the
     assert!(status.contains("aqueduct cluster finish-upgrade"), "{status}");
     assert_eq!(defaults(&cluster, "old").await, json!([0, 0, "skip"]));
 
+    run(&cluster, "clusters add eu --publish work --consume *").await;
     for previous in [18, 19] {
         let finished = run(&cluster, "cluster finish-upgrade").await.remove(0);
         assert_eq!([&finished["previous_protocol"], &finished["protocol"]], [previous, 19]);
     }
+    let said = both(&cluster.run(&["cluster", "finish-upgrade"]).await);
+    assert!(said.contains("clusters set eu --consume") && !said.contains("--publish"), "{said}");
+    let set = run(&cluster, "clusters set eu --consume none").await.remove(0);
+    assert_eq!(set["clusters"][0]["consume"], json!([]));
+    let table = both(&cluster.run(&["clusters", "ls"]).await);
+    assert!(["CONSUME", "work", "none"].iter().all(|word| table.contains(word)), "{table}");
     cluster.audit().await;
     assert_eq!(cluster.status().await.unwrap()["unfinished_upgrade"], Value::Null);
     assert_eq!(defaults(&cluster, "old").await, json!([0, 3_600_000, "dead_letter"]));

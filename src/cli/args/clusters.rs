@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use super::users::patterns;
 use crate::support::values::seconds;
 use crate::types::{ChannelSet, Name, parse};
 
@@ -18,11 +19,11 @@ pub enum Clusters {
     Set {
         /// Name of the cluster, as shown by `clusters ls`.
         name: Name,
-        /// Channels it may publish to; `*` matches any text [default: unchanged].
-        #[arg(long, value_name = "CHANNEL,…", required_unless_present_any = ["consume", "relay"])]
+        /// Channels it may publish to; `*` matches any text, and `none` clears [default: unchanged].
+        #[arg(long, value_name = "CHANNEL,…", value_parser = patterns::<ChannelSet>, required_unless_present_any = ["consume", "relay"])]
         publish: Option<ChannelSet>,
-        /// Channels it may consume from; `*` matches any text [default: unchanged].
-        #[arg(long, value_name = "CHANNEL,…")]
+        /// Channels it may consume from; `*` matches any text, and `none` clears [default: unchanged].
+        #[arg(long, value_name = "CHANNEL,…", value_parser = patterns::<ChannelSet>)]
         consume: Option<ChannelSet>,
         /// Whether it may pass on the events of other clusters [default: unchanged].
         #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::flag)]
@@ -61,10 +62,10 @@ pub struct ClusterAdd {
     /// Name to register the cluster under.
     pub name: Name,
     /// Channels it may publish to; `*` matches any text [default: none].
-    #[arg(long, value_name = "CHANNEL,…", default_value = "", hide_default_value = true)]
+    #[arg(long, value_name = "CHANNEL,…", value_parser = patterns::<ChannelSet>, default_value = "", hide_default_value = true)]
     pub publish: ChannelSet,
     /// Channels it may consume from; `*` matches any text [default: none].
-    #[arg(long, value_name = "CHANNEL,…", default_value = "", hide_default_value = true)]
+    #[arg(long, value_name = "CHANNEL,…", value_parser = patterns::<ChannelSet>, default_value = "", hide_default_value = true)]
     pub consume: ChannelSet,
     /// Let it pass on the events of other clusters. It can then name any origin.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse::flag)]

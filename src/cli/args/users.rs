@@ -218,7 +218,7 @@ pub struct CertInit {
 }
 
 /// Parses a set of patterns. The word `none` alone is the empty set, not a channel of that name.
-fn patterns<T: FromStr<Err: ToString>>(text: &str) -> Result<T, String> {
+pub(super) fn patterns<T: FromStr<Err: ToString>>(text: &str) -> Result<T, String> {
     let patterns = if text.trim().eq_ignore_ascii_case("none") { "" } else { text };
     patterns.parse::<T>().map_err(|error| error.to_string())
 }

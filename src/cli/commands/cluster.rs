@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::release;
+use super::{clusters, release};
 use crate::args::{ClusterAction, Common};
 use crate::client::AdminError;
 use crate::support::exit::{Exit, Failure};
@@ -89,6 +89,10 @@ async fn finish_upgrade(common: &Common, yes: bool) -> Result<(), Failure> {
         let state = if is_repeat { "was finished already" } else { "is finished" };
         format!("the upgrade {state}: the cluster uses protocol {}", answer.value.protocol)
     });
+    // The upgrade is finished, so a failed lookup must not fail the command.
+    if let Ok(known) = admin.clusters().await {
+        clusters::warn_of_whole_rights(&known.value.clusters);
+    }
     Ok(())
 }
 

@@ -229,6 +229,28 @@ fn permissions_text(
     output::escape(&text).into_owned()
 }
 
+/// The names of a member's rights, in the order of [`rights`].
+const RIGHTS: [&str; 2] = ["publish", "consume"];
+
+fn rights(cluster: &ClusterEntry) -> [&ChannelSet; 2] {
+    [&cluster.publish, &cluster.consume]
+}
+
+/// Names the members that have a right on every channel, which release 0.6.0 gave unless it was told otherwise.
+pub(super) fn warn_of_whole_rights(clusters: &[ClusterEntry]) {
+    let Ok(all) = "*".parse::<ChannelSet>() else { return };
+    for cluster in clusters.iter().filter(|cluster| cluster.member) {
+        for (right, _) in RIGHTS.iter().zip(rights(cluster)).filter(|(_, set)| set.includes(&all)) {
+            let name = &cluster.name;
+            let narrow = advice!(clusters_set, name, format!("--{right} CHANNEL,…"));
+            output::warn(
+                &format!("member cluster '{name}' has the right `{right}` on every channel"),
+                &format!("if it needs fewer, name them with {narrow}; `none` takes the right away"),
+            );
+        }
+    }
+}
+
 /// Age in milliseconds after which a cluster's last report is shown as stale.
 const SILENT_AFTER_MS: u64 = 20_000;
 
@@ -242,6 +264,11 @@ fn table(answer: &Answer<ClusterList>, details: &MemberDetailList) -> String {
     let mut table = output::table(&headings);
     for cluster in clusters {
         table.add_row(row(cluster));
+    }
+    for (place, heading) in RIGHTS.into_iter().enumerate() {
+        let cells = clusters.iter().map(|of| of.member.then(|| rights(of)[place].to_string()));
+        let cells = Vec::from_iter(cells);
+        table.add_optional_column(heading, &Vec::from_iter(cells.iter().map(Option::as_deref)));
     }
     let of_members = || {
         clusters.iter().map(|cluster| details.members.get(&cluster.name).filter(|_| cluster.member))

@@ -247,12 +247,16 @@ impl Principal {
 
     /// A refusal whose hint is the command that grants what is missing.
     fn not_allowed(&self, message: String, flag: &str) -> Rejection {
+        let is_for_members = flag.starts_with("--publish ") || flag.starts_with("--consume ");
         let hint = match self {
-            Principal::Cluster(_) => concat!(
-                "an operator of this cluster sets its permissions: see ",
+            Principal::Cluster(member) if is_for_members => format!(
+                "an operator of this cluster can grant it with {}; a flag replaces what it was \
+                 before, so repeat the patterns that {} shows",
+                // A member's right is on a whole channel.
+                advice!(clusters_set, member.name, flag.split_once('/').map_or(flag, |of| of.0)),
                 advice!(clusters_ls)
-            )
-            .into(),
+            ),
+            Principal::Cluster(_) => "a member cluster can only publish and consume".into(),
             _ => format!(
                 "an operator can grant it with {}; a flag replaces what it was before, so repeat \
                  the patterns that are to stay",
