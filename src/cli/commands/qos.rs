@@ -12,7 +12,8 @@ use crate::server::reports::PropertyList;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output, values};
 use crate::types::{
-    self, ExpectedLoss, Forecast, Level, PropertyValue, PropertyValues, QosKey, QosValues,
+    self, ExpectedLoss, Forecast, Level, PropertyValue, PropertyValues, QosKey, QosSource,
+    QosValues,
 };
 use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation};
 
@@ -139,12 +140,23 @@ fn report(report: &QosValues) -> String {
 pub fn values(properties: &[PropertyValues]) -> String {
     let mut table = output::table(&["property", "value", "from", "inherited", "default", "values"]);
     for line in properties {
+        // A `redelivery_delay` of 0 means at once only where somebody has set it.
+        let text = |value: &PropertyValue, from: QosSource| {
+            let key = QosKey::REDELIVERY_DELAY;
+            let is_unset = (line.property, from) == (key, QosSource::Default)
+                && *value == PropertyValue::of(key, key.resolve(&[]));
+            if is_unset { "unset".into() } else { value.to_string() }
+        };
         table.add_row(vec![
             line.property.to_string(),
-            line.effective.to_string(),
+            text(&line.effective, line.effective_from),
             line.effective_from.as_str().into(),
-            format!("{} ({})", line.inherited, line.inherited_from.as_str()),
-            line.default.to_string(),
+            format!(
+                "{} ({})",
+                text(&line.inherited, line.inherited_from),
+                line.inherited_from.as_str()
+            ),
+            text(&line.default, QosSource::Default),
             line.allowed.clone(),
         ]);
     }

@@ -13,6 +13,7 @@ use crate::support::confirm;
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::{self, escape};
 use crate::types::{Name, Timestamp, advice};
+use crate::wire::PROTOCOL_VERSION;
 
 /// Runs `restore`.
 pub async fn run(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
@@ -132,6 +133,10 @@ fn text(report: &RestoreReport) -> String {
         "{} is now node {node_id} of the new cluster {cluster_id}.",
         data_dir.display()
     ));
+    lines.push(format!(
+        "It uses protocol {PROTOCOL_VERSION}: an upgrade to that is finished, and it cannot go back to an \
+         earlier release."
+    ));
     let next_steps = if report.as_copy {
         "It is a copy, which can run beside the original cluster."
     } else {
@@ -175,6 +180,11 @@ mod tests {
             as_copy: false,
             held: Default::default(),
         })
+    }
+
+    #[test]
+    fn a_restore_says_that_it_finishes_an_upgrade() {
+        assert!(text_of_restore(0).contains("an upgrade to that is finished"));
     }
 
     #[test]
