@@ -62,9 +62,13 @@ impl Machine {
         for channel in self.channels.values_mut() {
             let last = channel.next_seq().saturating_sub(1);
             if last > 0 && channel.predecessor(last).is_none() {
-                Arc::make_mut(channel).predecessors.push((last, cluster));
+                let channel = Arc::make_mut(channel);
+                // The wait for a first proxy begins again, but only for the events that still wait.
+                channel.end_overdue_waits(self.stamp);
+                channel.predecessors.push((last, cluster));
             }
         }
+        self.recount_quotas();
     }
 
     /// Whether an earlier cluster accepted events of a channel that still exists.

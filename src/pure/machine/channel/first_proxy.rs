@@ -4,6 +4,9 @@
 //! begins with them. Unless somebody has chosen what the channel keeps, it *holds* them: they are not trimmed, and
 //! count towards the queue limits. Both end after [`limits::FIRST_PROXY_WAIT_MS`].
 //!
+//! No proxy can come while events lie in a backup. So the wait of those that a restored or recovered cluster has
+//! taken over begins again with the first event that this cluster accepts in their channel.
+//!
 //! The private proxy of an unnamed consumer is no proxy in this sense: whoever only looks takes nothing away.
 
 use super::Channel;
@@ -49,9 +52,16 @@ impl Channel {
     pub(in crate::machine) fn default_start(&self, now: Timestamp) -> Seq {
         let from = self.slots.unclaimed_from().filter(|_| !self.admission.best_effort);
         let oldest = Timestamp(now.0.saturating_sub(limits::FIRST_PROXY_WAIT_MS * 1000));
-        let first =
-            from.and_then(|from| self.next_retained(self.retained_since(oldest)?.max(from)));
+        let first = from.and_then(|from| {
+            let young = self.retained_since(oldest).unwrap_or(self.next_seq());
+            self.next_retained(if young <= self.first_own_seq() { from } else { young.max(from) })
+        });
         first.unwrap_or(self.next_seq())
+    }
+
+    /// The first sequence after those that earlier clusters have accepted; 0 if there are none.
+    fn first_own_seq(&self) -> Seq {
+        self.predecessors().last().map_or(0, |(last, _)| last.saturating_add(1))
     }
 
     /// Whether it has a proxy other than private ones.
@@ -98,14 +108,22 @@ impl Channel {
     /// Stops holding the events that have waited long enough.
     pub(super) fn expire_unclaimed(&mut self, now: Timestamp) {
         if self.holds_unclaimed() {
-            self.slots.expire_unclaimed(self.first_undiscarded(), now);
+            self.slots.expire_unclaimed(self.first_undiscarded(), self.first_own_seq(), now);
         }
+    }
+
+    /// Ends the wait of the events that are too old, also if it does not hold them.
+    pub(in crate::machine) fn end_overdue_waits(&mut self, now: Timestamp) {
+        self.slots.expire_unclaimed(0, self.first_own_seq(), now);
     }
 
     /// Whether [`Channel::expire_unclaimed`] has anything to do.
     pub(super) fn has_expired_unclaimed(&self, now: Timestamp) -> bool {
         self.holds_unclaimed()
-            && self.slots.unclaimed_after_expiry(self.first_undiscarded(), now)
-                > self.slots.first_unclaimed()
+            && self.slots.unclaimed_after_expiry(
+                self.first_undiscarded(),
+                self.first_own_seq(),
+                now,
+            ) > self.slots.first_unclaimed()
     }
 }

@@ -9,7 +9,7 @@ use super::subjects::{CHANNEL, channel, configure, event, publish, sweep_at};
 use crate::machine::{Command, Machine, Redefinition, Reply, Tally, Target, Trial};
 use crate::types::limits::{FIRST_PROXY_WAIT_MS, HISTORY_BYTES, HISTORY_EVENTS};
 use crate::types::{
-    Code, Direction, Name, Qos, QosKey, Rejection, Seq, Start, Subscription, Timestamp,
+    ClusterId, Code, Direction, Name, Qos, QosKey, Rejection, Seq, Start, Subscription, Timestamp,
 };
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -152,6 +152,30 @@ fn after_seven_days_events_are_only_history() {
     sweep_at(&mut world, FIRST_PROXY_WAIT_MS);
     assert_eq!(channel(&world).retained().events, HISTORY_EVENTS);
     assert_eq!(start_of(&mut world, named("a", Start::UNSET)), MANY + 1);
+}
+
+#[test]
+fn after_a_restore_the_wait_begins_again_with_the_next_event() {
+    for settings in [&[][..], &[(QosKey::RETENTION, 365 * DAY_MS as i64)]] {
+        let mut world = world_with(settings);
+        let start = |world: &World| {
+            start_of(&mut World { machine: world.machine.clone() }, named("a", Start::UNSET))
+        };
+        // The wait of this one is over before the backup.
+        world.publish(1);
+        sweep_at(&mut world, 8 * DAY_MS);
+        world.publish(MANY as usize);
+        world.machine.record_predecessor(ClusterId(6));
+        restart(&mut world);
+        sweep_at(&mut world, 30 * DAY_MS);
+        assert_eq!(start(&world), 2, "{settings:?}");
+        world.publish(1);
+        sweep_at(&mut world, 30 * DAY_MS + FIRST_PROXY_WAIT_MS - 1);
+        assert_eq!(start(&world), 2, "{settings:?}");
+        sweep_at(&mut world, 30 * DAY_MS + FIRST_PROXY_WAIT_MS + 1);
+        assert_eq!(start(&world), MANY + 3, "{settings:?}");
+        assert_eq!(channel(&world).unclaimed(), Tally::default());
+    }
 }
 
 #[test]

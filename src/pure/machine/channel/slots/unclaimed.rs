@@ -45,17 +45,18 @@ impl Slots {
     }
 
     /// Where the unclaimed events begin without those that have waited long enough, and those before `least`.
-    /// A sealed page waits until that holds for all of its events.
-    pub fn unclaimed_after_expiry(&self, least: Seq, now: Timestamp) -> Option<Seq> {
-        let young = self.first_younger(self.first_unclaimed()?, limits::FIRST_PROXY_WAIT_MS, now);
-        let first = young.max(least);
+    /// Those before `own_from` wait as long as that event, and a sealed page as long as its last.
+    pub fn unclaimed_after_expiry(&self, least: Seq, own_from: Seq, now: Timestamp) -> Option<Seq> {
+        let oldest = self.first_unclaimed()?;
+        let young = self.first_younger(oldest, limits::FIRST_PROXY_WAIT_MS, now);
+        let first = if young <= own_from { oldest } else { young }.max(least);
         Some(self.pages.sealed_at(first).map_or(first, |sealed| sealed.page.range.first))
     }
 
     /// Makes the events before [`Slots::unclaimed_after_expiry`] ordinary history.
-    pub fn expire_unclaimed(&mut self, least: Seq, now: Timestamp) {
+    pub fn expire_unclaimed(&mut self, least: Seq, own_from: Seq, now: Timestamp) {
         let (Some(first), Some(end)) =
-            (self.first_unclaimed(), self.unclaimed_after_expiry(least, now))
+            (self.first_unclaimed(), self.unclaimed_after_expiry(least, own_from, now))
         else {
             return;
         };
