@@ -221,7 +221,7 @@ async fn nodes_whose_lists_differ_found_nothing() {
 
 /// The peer port is bound to all interfaces of a network namespace that has only loopback.
 #[tokio::test]
-async fn beyond_loopback_a_node_with_bootstrap_stays_the_only_member() {
+async fn beyond_loopback_a_node_that_founds_by_itself_stays_the_only_member() {
     let script = r#"
         ip link set lo up
         trap 'kill $(jobs -p)' EXIT
@@ -237,9 +237,15 @@ async fn beyond_loopback_a_node_with_bootstrap_stays_the_only_member() {
         has 'admits no second member' second
         has '"ready"' alone
         kill $first; wait $first
+        node 1 --initial-cluster 127.0.0.1:7101 >itself 2>&1 & first=$!
+        has '"ready"' itself
+        node 3 --join 127.0.0.1:7101 >third 2>&1 & third=$!
+        has 'admits no second member' third
+        kill $third $first; wait $third $first
         node 1 --initial-cluster 127.0.0.1:7101,127.0.0.1:7201 >listed 2>&1 & first=$!
         has '"ready"' second
         kill $first; wait $first
+        (node 1 --initial-cluster 127.0.0.1:7101)
         (node 1 --bootstrap)
     "#;
     let tried = Command::new("unshare").args(["-rn", "ip", "link"]).output().await;
@@ -254,7 +260,9 @@ async fn beyond_loopback_a_node_with_bootstrap_stays_the_only_member() {
     let ended = shell.current_dir(&dir).kill_on_drop(true).output();
     let output = tokio::time::timeout(SOON * 2, ended).await.expect("it ends").expect("run it");
     assert_eq!(output.status.code(), Some(64), "{}", both(&output));
-    assert!(both(&output).contains("remove `bootstrap`"), "{}", both(&output));
+    for advice in ["disk: list the peer addresses of all nodes", "remove `bootstrap`"] {
+        assert!(both(&output).contains(advice), "{}", both(&output));
+    }
 }
 
 #[tokio::test]

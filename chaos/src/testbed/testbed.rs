@@ -191,7 +191,15 @@ impl Testbed {
         let host = self.add_slot().await?;
         self.launch_at(host)?;
         self.wait_for_startup(host).await?;
-        self.member_at(host)
+        let id = self.member_at(host)?;
+        let slot = self.slots.get_mut(&host).context("the node has no slot in the testbed")?;
+        // Beyond loopback, a founder admits others only after it has lost that setting. Its data is enough.
+        if slot.entry[0] == "--bootstrap" && !slot.addresses.listen[1].starts_with("127.") {
+            slot.entry = Default::default();
+            self.terminate(&[id]).await?;
+            self.restart(id).await?;
+        }
+        Ok(id)
     }
 
     async fn add_slot(&mut self) -> Result<Host> {
@@ -212,7 +220,7 @@ impl Testbed {
             None => None,
         };
         let (entry, node) =
-            (self.entry(&addresses), describe(host, &disk, &addresses, self.path(host, "log")));
+            (self.entry(), describe(host, &disk, &addresses, self.path(host, "log")));
         if let Some(certificates) = &mut self.certificates {
             certificates.renew(host, &node.addresses())?;
         }
@@ -365,7 +373,7 @@ impl Testbed {
         }
         let disk = self.disk(id)?.clone();
         self.disk_work.run(move || disk.wipe()).await?;
-        let entry = self.entry(&self.slot(id)?.addresses);
+        let entry = self.entry();
         self.registry.change(info.host, info.life, |node| (node.id, node.member) = (0, false));
         self.slots.get_mut(&info.host).context("the node has no slot in the testbed")?.entry =
             entry;
@@ -396,7 +404,7 @@ impl Testbed {
     }
 
     /// The arguments with which a new node joins through the current members.
-    fn entry(&self, own: &Addresses) -> [String; 2] {
+    fn entry(&self) -> [String; 2] {
         if self.names.is_some() {
             let all = (1..).take(self.options.nodes).map(|host| names::of(Host(host)));
             return ["--initial-cluster".into(), all.collect::<Vec<_>>().join(",")];
@@ -404,10 +412,6 @@ impl Testbed {
         let nodes = self.registry.nodes();
         let members = nodes.iter().filter(|node| node.id != 0).map(|n| n.peer_addr.clone());
         match members.collect::<Vec<_>>() {
-            // Beyond loopback, a node with `--bootstrap` would admit no other.
-            none if none.is_empty() && !own.listen[1].starts_with("127.") => {
-                ["--initial-cluster".into(), own.reached[1].clone()]
-            }
             none if none.is_empty() => ["--bootstrap".into(), String::new()],
             peers => ["--join".into(), peers.join(",")],
         }

@@ -9,10 +9,24 @@ use crate::node::listeners::{self, Listener};
 use crate::types::parse;
 
 impl Settings {
-    /// Whether the node must be the only member. With `bootstrap` it cannot tell a lost disk from a first
-    /// start, and would then found a second cluster beside the other machines.
+    /// Whether the node must be the only member. With `bootstrap`, or as the only node of `initial_cluster`,
+    /// it cannot tell a lost disk from a first start, and would then found a second cluster beside the other
+    /// machines.
     pub(crate) fn stays_alone(&self) -> bool {
-        self.bootstrap && is_remote(&self.peer)
+        let lists_only_itself =
+            || matches!(&self.founders()[..], [only] if *only == self.own_peer());
+        (self.bootstrap || lists_only_itself()) && is_remote(&self.peer)
+    }
+
+    /// The setting by which a node that stays alone has founded its cluster.
+    pub(crate) fn founding_key(&self) -> &'static str {
+        if self.bootstrap { "bootstrap" } else { "initial_cluster" }
+    }
+
+    /// The peer address that the node goes by: the advertised one, or else the IP address that it binds.
+    fn own_peer(&self) -> String {
+        let bound = || Some(self.peer.to_socket_addrs().ok()?.next()?.to_string());
+        self.advertised().advertise_peer.or_else(bound).unwrap_or_default()
     }
 }
 
@@ -38,9 +52,8 @@ pub(super) fn check_cluster(settings: &Settings, undialable: Level, findings: &m
         findings.warn("peer", text);
     }
     if settings.stays_alone() {
-        let text =
-            "this node admits no other: for several nodes, list all in initial_cluster instead";
-        findings.ok("bootstrap", text);
+        let text = "this node admits no other: for several nodes, list all in initial_cluster";
+        findings.ok(settings.founding_key(), text);
     }
     for address in config.join.iter().filter(|address| address.to_socket_addrs().is_err()) {
         findings.warn("join", format!("'{address}' does not resolve to HOST:PORT now"));
@@ -140,9 +153,7 @@ fn check_founders(founders: &[String], config: &Settings, findings: &mut Finding
             return findings.error(key, format!("nobody can dial '{address}', which {why}"));
         }
     }
-    // Without an advertised address the node goes by the IP address that it binds.
-    let bound = || Some(config.peer.to_socket_addrs().ok()?.next()?.to_string());
-    let own = config.advertise_peer.clone().or_else(bound).unwrap_or_default();
+    let own = config.own_peer();
     let client_ports = [
         config.advertise_listen.as_ref().unwrap_or(&config.listen),
         config.advertise_admin.as_ref().unwrap_or(&config.admin),
@@ -212,10 +223,18 @@ mod tests {
 
     /// Only checked: nothing listens or dials.
     #[test]
-    fn a_node_with_bootstrap_stays_alone_if_other_machines_could_join() {
+    fn a_node_that_founds_by_itself_stays_alone_if_other_machines_could_join() {
         assert!(settings("bootstrap=true peer=0.0.0.0:7401").stays_alone());
         assert!(!settings("bootstrap=true listen=0.0.0.0:7400").stays_alone());
-        assert!(!settings("initial_cluster=127.0.0.1 peer=0.0.0.0:7401").stays_alone());
+        for (given, stays_alone) in [
+            ("peer=0.0.0.0:7401 advertise_host=n1 initial_cluster=n1", true),
+            ("peer=0.0.0.0:7401 advertise_host=n1 initial_cluster=n1,n1", true),
+            ("peer=0.0.0.0:7401 advertise_host=n1 initial_cluster=n1,n2", false),
+            ("peer=0.0.0.0:7401 advertise_host=n1 initial_cluster=n2", false),
+            ("initial_cluster=127.0.0.1", false),
+        ] {
+            assert_eq!(settings(given).stays_alone(), stays_alone, "{given}");
+        }
     }
 
     #[test]

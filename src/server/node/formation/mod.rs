@@ -135,10 +135,12 @@ pub fn check_may_have_peers(settings: &Settings) -> Result<(), NodeError> {
     if !settings.stays_alone() {
         return Ok(());
     }
-    let why = "this node's cluster has other members, so the node would found a second cluster if it \
-               lost its disk: remove `bootstrap`, and list the peer addresses of all nodes in \
-               `initial_cluster`";
-    Err(bad_setting("bootstrap", why))
+    let first = if settings.bootstrap { "remove `bootstrap`, and " } else { "" };
+    let why = format!(
+        "this node's cluster has other members, so the node would found a second cluster if it lost its \
+         disk: {first}list the peer addresses of all nodes in `initial_cluster`"
+    );
+    Err(bad_setting(settings.founding_key(), &why))
 }
 
 fn found(context: &NodeContext) -> Admission {

@@ -43,9 +43,9 @@ impl AdminContext {
         let node_id = match member.id {
             NodeId(0) if self.deployment().stays_alone => {
                 let message = format!(
-                    "node {} admits no second member while it has the setting `bootstrap`, with which it \
-                     would found a second cluster if it lost its disk. List all nodes in its \
-                     `initial_cluster` instead, and restart it",
+                    "node {} admits no second member while it has the setting `bootstrap`, or lists only \
+                     itself in `initial_cluster`, because it would found a second cluster if it lost its \
+                     disk. List all nodes in its `initial_cluster` instead, and restart it",
                     self.me()
                 );
                 return Err(Rejection::new(Code::MembershipRefused, message)

@@ -41,7 +41,7 @@ pub struct Published {
 pub struct Deployment {
     /// The peer addresses in `initial_cluster`.
     pub founders: Vec<String>,
-    /// Whether the node has `bootstrap` beyond loopback, and so must stay the only member.
+    /// Whether the node founds a cluster by itself beyond loopback, and so must stay the only member.
     pub stays_alone: bool,
     pub advertise_host: Option<String>,
     pub event_bytes_max: Option<usize>,
