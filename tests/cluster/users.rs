@@ -49,6 +49,20 @@ async fn connection_of(cluster: &Cluster, user: &str) -> Value {
 }
 
 #[tokio::test]
+async fn a_new_user_does_not_get_the_lane_of_a_removed_one_of_its_name() {
+    let cluster = secured_cluster(1, "").await;
+    let on_lane = "pub default x --lane import";
+    let removed = cluster.add_user("ann", &words("--publish default")).await;
+    expect(&cluster, &removed, on_lane, 0).await;
+    document(&cluster, "user rm ann").await;
+    let new = cluster.add_user("ann", &words("--publish default")).await;
+    let refused = both(&expect(&cluster, &new, on_lane, 3).await);
+    assert!(refused.contains("belongs to another user"), "{refused}");
+    document(&cluster, "user set ann --manage default").await;
+    expect(&cluster, &new, on_lane, 0).await;
+}
+
+#[tokio::test]
 async fn set_replaces_only_what_is_given() {
     let cluster = secured_cluster(1, "").await;
     let token = cluster.add_user("shop", &words("--publish a,b --publish c* --role monitor")).await;

@@ -69,6 +69,9 @@ async fn nothing_is_posted_while_the_owner_may_not_consume() {
     acked(&cluster, "hook", 1).await;
 
     cluster.lines(&["user", "rm", "ann"]).await;
+    in_state(&cluster, "hook", "blocked").await;
+    // The webhook does not pass to a new user of that name.
+    cluster.add_user("ann", &["--consume", "default"]).await;
     // Once a later webhook runs, the leader has seen the removal.
     create(&cluster, "witness", &witness.url, &["--from", "all"]).await;
     acked(&cluster, "witness", 1).await;

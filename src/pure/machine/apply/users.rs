@@ -115,7 +115,8 @@ impl Machine {
         self.put_user(user)
     }
 
-    /// The user's lanes keep its name as their owner, until they expire or are taken over.
+    /// The user's lanes keep its name as their owner, until they expire or are taken over. The leader takes
+    /// them over before it adds a user of that name.
     fn remove_user(&mut self, name: &Name) -> Answer {
         self.user(name).ok_or_else(|| unknown_user(name))?;
         Arc::make_mut(&mut self.users).remove(name);

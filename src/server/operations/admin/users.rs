@@ -1,10 +1,17 @@
 //! Admin operations on users. The state machine checks names, tokens and limits.
 
+use futures::{StreamExt, stream};
+
 use super::context::AdminContext;
 use super::drafts::{Draft, finished};
-use crate::core::machine::{Command, LaterRightsChange, RightsChange, unknown_user};
-use crate::types::{Name, Rejection, Rights, TokenDigest, User};
+use crate::core::machine::{
+    Command, LaneTarget, LaterRightsChange, Machine, RightsChange, WebhookUpdate, unknown_user,
+};
+use crate::types::{Cause, Code, Name, Opener, Rejection, Rights, TokenDigest, User};
 use crate::wire::admin::{UserChange, UserList, UserReport};
+
+/// How many lanes and webhooks of a removed user change their owner at a time.
+const DISOWNED_AT_ONCE: usize = 64;
 
 impl AdminContext {
     /// Lists the users, sorted by name.
@@ -20,8 +27,28 @@ impl AdminContext {
         rights: Rights,
         token: TokenDigest,
     ) -> Result<UserReport, Rejection> {
+        self.disown_removed_user(&name).await?;
         self.propose_for_user(Command::AddUser { name: name.clone(), rights, token }).await?;
         self.user(&name)
+    }
+
+    /// Keeps a new user from inheriting what a removed one of its name has left. On such a lane its first events
+    /// could count as duplicates, and such a webhook would post to the removed user again.
+    async fn disown_removed_user(&self, name: &Name) -> Result<(), Rejection> {
+        self.linearize().await?;
+        let opener = Opener { client: self.env().random(), attempt: 1 };
+        let commands = self.replica().read(|machine| disowning(machine, name, opener));
+        let mut answers = stream::iter(commands)
+            .map(|command| self.execute_unchecked(command))
+            .buffer_unordered(DISOWNED_AT_ONCE);
+        let is_gone = |why: &Rejection| {
+            matches!(why.code, Code::UnknownLane | Code::UnknownProxy | Code::UnknownChannel)
+                || matches!(why.cause(), Some(Cause::UnknownWebhook { .. }))
+        };
+        while let Some(answer) = answers.next().await {
+            answer.err().filter(|why| !is_gone(why)).map_or(Ok(()), Err)?;
+        }
+        Ok(())
     }
 
     /// Changes a user's rights.
@@ -78,6 +105,30 @@ impl AdminContext {
         self.webhook_handle().notify_changed();
         Ok(())
     }
+}
+
+/// The commands that give the named lanes and the webhooks of a removed user to `@system`, which no user can be.
+/// An unnamed lane is opened only by its id, so no program meets one by chance.
+fn disowning(machine: &Machine, user: &Name, opener: Opener) -> Vec<Command> {
+    if machine.user(user).is_some() {
+        return Vec::new();
+    }
+    let lanes = machine.lanes().filter(|lane| lane.name().is_some() && lane.owner() == Some(user));
+    let lanes = lanes.map(|lane| Command::OpenOwnedLane {
+        channel: lane.channel(),
+        target: LaneTarget::Existing(lane.id()),
+        opener,
+        admin: None,
+        owner: Name::system(),
+        limit_checked: true,
+        takes_over: true,
+    });
+    let webhooks = machine.webhooks().filter(|(_, hook)| hook.owner == *user && !hook.is_of_root());
+    let webhooks = webhooks.map(|(proxy, _)| {
+        let update = WebhookUpdate { url: None, secret: None, mode: None, owner: Name::system() };
+        Command::SetWebhook { proxy: proxy.id(), update: Box::new(update) }
+    });
+    lanes.chain(webhooks).collect()
 }
 
 pub(super) fn draft_user_change(name: Name, change: UserChange) -> Draft {

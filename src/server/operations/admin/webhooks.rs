@@ -212,7 +212,9 @@ fn add_obstacle(report: &mut WebhookReport, machine: &Machine, proxy: &Proxy, we
             None => "was removed".into(),
         };
         let remedy = format!("{} makes the caller its owner", advice!(webhook_set, channel, name));
-        (State::Blocked, format!("its owner, user '{owner}', {lacks}; {remedy}"))
+        // It belongs to `@system` once the name of its removed owner is used again.
+        let who = if owner.is_system() { String::new() } else { format!(", user '{owner}',") };
+        (State::Blocked, format!("its owner{who} {lacks}; {remedy}"))
     } else if proxy.is_suspended() {
         (State::Suspended, format!("{} resumes it", advice!(proxy_resume, channel, name)))
     } else if proxy.is_delivery_suspended() {
