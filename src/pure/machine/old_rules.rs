@@ -132,7 +132,10 @@ impl Machine {
         self.pass_level_to_channels();
         if ends(OldRule::EventsWaitForNoProxy) {
             for channel in self.channels.values_mut() {
-                Arc::make_mut(channel).begin_unclaimed(true);
+                let channel = Arc::make_mut(channel);
+                channel.begin_unclaimed(true);
+                // Otherwise a restore would begin the wait of the whole history again.
+                channel.slots.expire_unclaimed(0, 0, self.stamp);
             }
         }
         if ends(OldRule::BareBridgeAddressesArePlain) {
