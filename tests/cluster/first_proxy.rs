@@ -25,7 +25,14 @@ async fn the_first_proxy_gets_the_earlier_events_however_it_is_created() {
     let http = Http::new(cluster.local.nodes[0].ready.http_addr.clone());
     http.json("PUT", "/v1/channels/http/proxies/a", json!({})).await.json(201);
     let file = cluster.path("proxies.toml");
-    fs::write(&file, "[channels.applied.proxies.a]\n[channels.applied.proxies.b]\n").unwrap();
+    // The bridge's peer never answers, so its events stay pending.
+    let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let definitions = format!(
+        "[channels.applied.proxies.a]\n[channels.applied.proxies.b]\n[channels.new.proxies.a]\n\
+         [bridges.hq]\nto = ['{}']\nexport = ['applied', 'new']\n",
+        peer.local_addr().unwrap()
+    );
+    fs::write(&file, definitions).unwrap();
     cluster.lines(&["apply", file.to_str().unwrap()]).await;
     run(&cluster, "proxy create given a --from new").await;
     run(&cluster, "proxy create created b").await;
@@ -36,6 +43,8 @@ async fn the_first_proxy_gets_the_earlier_events_however_it_is_created() {
         ("http", "a", 3),
         ("applied", "a", 3),
         ("applied", "b", 3),
+        ("applied", "bridge.hq", 3),
+        ("new", "bridge.hq", 0),
         ("given", "a", 0),
     ] {
         ledger(&cluster, channel, proxy, json!({"pending": pending})).await;

@@ -8,7 +8,7 @@
 //! | from a cluster | `read`, `webhooks`, `unseen` |
 //! | what must change, and whether it can (pure) | `plan`, `delta`, `check`, `trial` |
 //! | as text (pure) | `render`, `diff` |
-//! | the requests, and their order (pure) | `requests`, `order` |
+//! | the requests, and their order (pure) | `requests`, `first_proxies`, `order` |
 //! | carrying it out | `forecast`, `execute` |
 
 mod check;
@@ -16,6 +16,7 @@ mod delta;
 mod diff;
 mod entry;
 mod execute;
+mod first_proxies;
 mod forecast;
 mod model;
 mod order;
@@ -122,7 +123,16 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
     if let Some((key, refusal)) = webhooks::find_forbidden(&admin, &cluster, &plan.changes).await? {
         return Err(source.failure(file.refusal(key, refusal)));
     }
-    let order = Order::of(&plan.changes, &secrets);
+    let mut firsts = first_proxies::FirstProxies::of(&plan.changes, &cluster);
+    if firsts.has_bridges() && !read::takes_bridges_in_steps(&admin).await? {
+        firsts.forget_bridges();
+    }
+    let order = Order::of(&plan.changes, &firsts, &secrets).map_err(|change| {
+        let message = "the first proxies and exports that begin with it are too large for one step, so \
+                       some would miss the waiting events";
+        let hint = "apply the file without some of those proxies, and then add them with `from = \"all\"`";
+        source.failure(file.fault(&plan.changes[change].key, message, hint))
+    })?;
     if let Some((key, refusal)) = forecast::add(&admin, &order, &mut plan.changes).await? {
         return Err(source.failure(file.refusal(&key, refusal)));
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::first_proxies::FirstProxies;
 use super::model::{Definition, Key, Kind};
 use super::plan::Change;
 use super::requests;
@@ -23,16 +24,21 @@ pub type Stage = Vec<Job>;
 pub struct Order {
     /// Higher quotas, and new channels with their contents, which later requests can name.
     pub first: Vec<Stage>,
-    /// All that changes channels that exist, in as few steps as fit.
+    /// All that changes channels that exist, and the bridges among first proxies, in as few steps as fit.
     pub steps: Vec<Vec<Job>>,
-    /// Users, member clusters, new and removed bridges, and the removals that wait for those.
+    /// Users, member clusters, other new and removed bridges, and the removals that wait for those.
     pub last: Vec<Stage>,
     /// Turns on the `loss_protection` of new channels, which would refuse their own limits and quotas.
     pub protections: Stage,
 }
 
 impl Order {
-    pub fn of(changes: &[Change], secrets: &Secrets) -> Order {
+    /// Fails with the index of a change among first proxies that do not fit into one step.
+    pub fn of(
+        changes: &[Change],
+        firsts: &FirstProxies,
+        secrets: &Secrets,
+    ) -> Result<Order, usize> {
         let mut new_channels = BTreeSet::new();
         let mut bridged = BTreeSet::new();
         for change in changes {
@@ -51,8 +57,11 @@ impl Order {
         let mut last = Vec::new();
         for (index, change) in changes.iter().enumerate() {
             let Key { channel, kind, name } = &change.key;
+            let is_of_new = channel.as_ref().is_some_and(|name| new_channels.contains(name));
             let list = match (kind, &change.old, &change.new) {
-                _ if channel.as_ref().is_some_and(|name| new_channels.contains(name)) => &mut first,
+                (Kind::Channel, None, _) => &mut first,
+                _ if firsts.is_bridged(change) => &mut together,
+                _ if is_of_new => &mut first,
                 (Kind::Channel, _, None) if bridged.contains(name) => &mut last,
                 (_, Some(Definition::Bridge(old)), Some(Definition::Bridge(new)))
                     if old.standby_for == new.standby_for =>
@@ -62,16 +71,19 @@ impl Order {
                 (Kind::Bridge | Kind::User | Kind::Member, ..) => &mut last,
                 _ => &mut together,
             };
-            list.push(Job { change: index, requests: requests::of(change, secrets) });
+            let mut requests = requests::of(change, secrets);
+            if is_of_new {
+                requests.iter_mut().for_each(start_with_channel);
+            }
+            list.push(Job { change: index, requests });
         }
-        first.iter_mut().flat_map(|job| &mut job.requests).for_each(start_with_channel);
         let protections = first.iter_mut().filter_map(defer_protection).collect();
-        let steps = split(changes, together);
+        let steps = split(changes, firsts, together)?;
         let mut first = by_stage(changes, first);
         if !first.is_empty() || steps.len() > 1 {
             first.insert(0, raised_quotas(changes));
         }
-        Order { first, steps, last: by_stage(changes, last), protections }
+        Ok(Order { first, steps, last: by_stage(changes, last), protections })
     }
 }
 
@@ -100,12 +112,22 @@ fn by_stage(changes: &[Change], jobs: Vec<Job>) -> Vec<Stage> {
     stages.into_values().collect()
 }
 
-/// Fills steps with whole channels. Bridges and quotas come last, so that a quota is lowered last.
-fn split(changes: &[Change], jobs: Vec<Job>) -> Vec<Vec<Job>> {
-    let mut groups = BTreeMap::<(bool, Option<&Name>), Vec<Job>>::new();
+/// Fills steps with whole channels. The bridges among first proxies and their channels count as one. Other
+/// bridges and quotas come last, so that a quota is lowered last.
+fn split(
+    changes: &[Change],
+    firsts: &FirstProxies,
+    jobs: Vec<Job>,
+) -> Result<Vec<Vec<Job>>, usize> {
+    let mut groups = BTreeMap::<(u8, Option<&Name>), Vec<Job>>::new();
     for job in jobs {
-        let channel = changes[job.change].key.channel.as_ref();
-        groups.entry((channel.is_none(), channel)).or_default().push(job);
+        let change = &changes[job.change];
+        let place = match &change.key.channel {
+            _ if firsts.is_bridged(change) => (1, None),
+            Some(channel) => (0, Some(channel)),
+            None => (2, None),
+        };
+        groups.entry(place).or_default().push(job);
     }
     let mut steps = vec![(Vec::new(), Size::default())];
     for group in groups.into_values() {
@@ -113,7 +135,7 @@ fn split(changes: &[Change], jobs: Vec<Job>) -> Vec<Vec<Job>> {
         let parts = if Size::of(&group).fits() {
             vec![group]
         } else {
-            one_by_one(changes, group).into_iter().flatten().map(|job| vec![job]).collect()
+            smallest_parts(changes, firsts, group)?
         };
         let is_ordered = parts.len() > 1;
         if is_ordered {
@@ -131,7 +153,25 @@ fn split(changes: &[Change], jobs: Vec<Job>) -> Vec<Vec<Job>> {
         }
     }
     let steps = steps.into_iter().map(|(step, _)| step).filter(|step| !step.is_empty());
-    steps.map(|step| by_stage(changes, step).into_iter().flatten().collect()).collect()
+    Ok(steps.map(|step| by_stage(changes, step).into_iter().flatten().collect()).collect())
+}
+
+/// Each job by itself, except for the first proxies.
+fn smallest_parts(
+    changes: &[Change],
+    firsts: &FirstProxies,
+    group: Vec<Job>,
+) -> Result<Vec<Vec<Job>>, usize> {
+    let mut earlier = Vec::from_iter(one_by_one(changes, group).into_iter().flatten());
+    let at = earlier.iter().position(|job| firsts.adds_one(&changes[job.change]));
+    let rest = earlier.split_off(at.unwrap_or(earlier.len()));
+    let (together, later): (Vec<Job>, Vec<Job>) =
+        rest.into_iter().partition(|job| firsts.cannot_wait(&changes[job.change]));
+    if let Some(job) = together.first().filter(|_| !Size::of(&together).fits()) {
+        return Err(job.change);
+    }
+    let alone = |jobs: Vec<Job>| jobs.into_iter().map(|job| vec![job]);
+    Ok(alone(earlier).chain([together]).chain(alone(later)).collect())
 }
 
 #[derive(Clone, Copy, Default)]

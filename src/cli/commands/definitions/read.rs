@@ -15,6 +15,7 @@ use crate::commands::bridge::comparison::own_legs;
 use crate::support::connect::Admin;
 use crate::types::{BridgeSpec, CloudDefaults, ClusterId, Code, MemberCluster, Name, QosKey, Seq};
 use crate::wire::admin::{ChannelReport, OverviewQuery, WebhookReport};
+use crate::wire::features::BRIDGES_IN_STEPS;
 
 /// Reads the caller, the list of channels, and all that belongs to no channel.
 pub async fn overview(admin: &Admin) -> Result<Cluster, AdminError> {
@@ -44,6 +45,15 @@ pub async fn cluster_name(admin: &Admin) -> Option<String> {
     let mut query = OverviewQuery::default();
     query.max = 0;
     admin.overview(&query).await.ok()?.value.cluster_name
+}
+
+/// Whether one step can add a bridge. A node of the release before reports no unfinished upgrade.
+pub async fn takes_bridges_in_steps(admin: &Admin) -> Result<bool, AdminError> {
+    let list = admin.nodes().await?.value;
+    let of_cluster = list.unfinished_upgrade.map(|upgrade| upgrade.protocol);
+    let of_nodes = list.nodes.iter().map(|node| node.report.protocol);
+    // A silent node reports 0.
+    Ok(of_nodes.chain(of_cluster).all(|version| version == 0 || BRIDGES_IN_STEPS.is_in(version)))
 }
 
 async fn add_principals_and_bridges(

@@ -5,10 +5,14 @@ use std::path::Path;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
+use super::first_proxies::FirstProxies;
 use super::model::{Cluster, Definition, Definitions, Key, Kind, Scope, Settings};
+use super::order::{Job, Order};
+use super::secrets::Secrets;
 use super::source::{Fault, Source};
 use super::{check, delta, diff, parse, plan, render, trial};
 use crate::support::exit::Failure;
+use crate::types::limits::ATOMIC_CHANGES_MAX;
 use crate::types::{Domain, Level, Name, Qos, QosKey, Timestamp, UserRole};
 
 const EVERYTHING: &str = include_str!("tests/everything.toml");
@@ -36,6 +40,21 @@ fn dry_run(cluster: &Cluster, text: &str, prune: bool) -> Result<String, Fault> 
     check::plan(&file, cluster, &plan, false)?;
     trial::run(&file, cluster, &plan, Timestamp(1_800_000_000_000_000))?;
     Ok(diff::text(&Vec::from_iter(&plan.changes)))
+}
+
+#[test]
+fn first_proxies_and_their_bridges_are_in_one_step_of_a_plan_that_needs_several() {
+    let mut text = String::from("[bridges.hq]\nto = ['127.0.0.1:1']\nexport = ['c']\n");
+    // The admins fill a step but for a few requests.
+    let admins = (0..ATOMIC_CHANGES_MAX - 5).map(|n| format!("[channels.c.admins.a{n}]\n"));
+    text.extend(admins.chain((0..10).map(|n| format!("[channels.c.proxies.p{n}]\n"))));
+    let cluster = cluster("[channels.c]");
+    let changes = plan::plan(&parse::file(&text).unwrap(), &cluster, None).changes;
+    let firsts = FirstProxies::of(&changes, &cluster);
+    let order = Order::of(&changes, &firsts, &Secrets::default()).unwrap();
+    let is_first = |job: &&Job| matches!(changes[job.change].key.kind, Kind::Proxy | Kind::Bridge);
+    let counts = order.steps.iter().map(|step| step.iter().filter(is_first).count());
+    assert_eq!(Vec::from_iter(counts), [0, 11]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ crate::machine::commands! { |machine, place|
     // Each part is checked as it runs, and says itself what it removes and stores.
     Redefine(parts) => {
         run: machine.redefine(place, &parts.0),
-        since: parts.0.iter().map(Command::since).fold(17, u16::max), size: Encoded,
+        since: parts.0.iter().map(Command::since_as_part).fold(17, u16::max), size: Encoded,
         page: page_if(true, move |machine| parts.0.iter().find_map(|part| machine.page_needed_by(part))),
         protection: Ok(()), removes: None, stores: [], best_effort: None,
     }

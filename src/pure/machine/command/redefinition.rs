@@ -42,8 +42,8 @@ impl<'de> Deserialize<'de> for Redefinition {
 }
 
 impl Command {
-    /// Whether it may be a part of a [`Command::Redefine`]. The machine refuses any other list, so the answer for
-    /// a released command cannot change.
+    /// Whether it may be a part of a [`Command::Redefine`]. The machine refuses any other list, so a released
+    /// command can join them only with a new version in `since_as_part`.
     pub fn is_redefinition(&self) -> bool {
         matches!(
             self,
@@ -67,8 +67,14 @@ impl Command {
                 | Command::RemoveSchedule { .. }
                 | Command::SetQuota { .. }
                 | Command::RemoveQuota { .. }
+                | Command::DefineBridge { .. }
                 | Command::UpdateBridge { .. }
                 | Command::DeleteBridge { .. }
         )
+    }
+
+    /// The protocol version that it needs as such a part.
+    pub(in crate::machine) fn since_as_part(&self) -> u16 {
+        self.since().max(if matches!(self, Command::DefineBridge { .. }) { 19 } else { 0 })
     }
 }

@@ -94,6 +94,17 @@ fn all_proxies_of_one_step_are_the_first() {
 }
 
 #[test]
+fn a_step_can_add_a_bridge_among_the_first_proxies_from_protocol_19_on() {
+    let mut world = world_with(&[]);
+    world.publish(MANY as usize);
+    let bridge = define_bridge(Direction::Export, Qos::default(), Subscription::default());
+    let step = Command::Redefine(Redefinition(vec![named("a", Start::UNSET), bridge]));
+    assert_eq!(step.since(), 19);
+    world.apply(step).unwrap();
+    assert_eq!(pending(&world), [MANY, MANY]);
+}
+
+#[test]
 fn an_export_is_a_first_proxy_and_a_private_proxy_is_none() {
     let mut world = world_with(&[]);
     world.publish(3);

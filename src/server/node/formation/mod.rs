@@ -140,7 +140,7 @@ pub fn check_may_have_peers(settings: &Settings) -> Result<(), NodeError> {
         "this node's cluster has other members, so the node would found a second cluster if it lost its \
          disk: {first}list the peer addresses of all nodes in `initial_cluster`"
     );
-    Err(bad_setting(settings.founding_key(), &why))
+    Err(bad_setting(settings.founding_key(), why))
 }
 
 fn found(context: &NodeContext) -> Admission {

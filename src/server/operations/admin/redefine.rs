@@ -58,6 +58,7 @@ impl AdminContext {
         // A new proxy of a best-effort channel gets events from the moment at which the state is next read.
         self.read_state(|_| ());
         self.webhook_handle().notify_changed();
+        self.bridge_handle().notify_changed();
         for (step, name, legs) in bridges {
             for left in self.finish_bridge_update(&name, &legs).await? {
                 let message = format!("it may have left this at its peer: {left}");
