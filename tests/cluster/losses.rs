@@ -7,6 +7,7 @@ use aqueduct::client::{AdminClient, AdminError, AdminOptions};
 use aqueduct::types::{Cause, Name, Start};
 use serde_json::{Value, json};
 
+use crate::access::connections::Admin;
 use crate::http::client::Http;
 use crate::support::{CLIENT_TOKEN, Cluster, both, cluster, secured_cluster};
 
@@ -132,6 +133,14 @@ async fn a_change_that_loses_events_needs_consent_on_every_way_in() {
         };
         assert_eq!(why.cause(), Some(&Cause::NeedsConsent));
     }
+    // Release 0.6.0 sends no argument `accepted`.
+    let older = Admin::open(&cluster.local.nodes[0].ready.client_addr, CLIENT_TOKEN).await.unwrap();
+    let seek = json!({"channel": "c", "proxy": "p", "start": Start::New});
+    let why = older.call("Seek", &seek).await.unwrap_err();
+    assert_eq!(why.cause(), Some(&Cause::NeedsConsent));
+    assert!(why.hint.contains("an upgraded node"), "{}", why.hint);
+    let harmless = json!({"channel": "c", "proxy": "p", "start": Start::All});
+    older.call("Seek", &harmless).await.unwrap();
     assert_eq!(pending(&cluster, "c").await, json!([9]));
 
     run(&cluster, "proxy seek c p --from 2 --yes", 0).await;

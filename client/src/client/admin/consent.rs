@@ -4,7 +4,9 @@ use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
 use crate::types::{BridgeUpdate, Name, QuotaSpec, Start};
-use crate::wire::admin::{AcceptedLosses, Answer, BridgeUpdated, ProxyMoved, QuotaReport};
+use crate::wire::admin::{
+    AcceptedLosses, Answer, BridgeUpdated, LossConsent, ProxyMoved, QuotaReport,
+};
 
 /// Changes that can lose events as a side effect.
 impl<N: Net> AdminClient<N> {
@@ -17,7 +19,7 @@ impl<N: Net> AdminClient<N> {
     /// A clone that accepts only these losses, or with `None` all.
     #[doc(hidden)]
     pub fn accepting(&self, accepted: Option<AcceptedLosses>) -> AdminClient<N> {
-        AdminClient { accepted, ..self.clone() }
+        AdminClient { accepted: Some(LossConsent::of(accepted)), ..self.clone() }
     }
 
     /// Moves a proxy back into history or forward, so that every retained event from `start` on is pending.

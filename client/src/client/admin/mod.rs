@@ -62,7 +62,7 @@ use super::KnownMembers;
 use crate::transport::{Net, TcpNet};
 use crate::types::{ClusterId, Rejection, debug_without_token};
 use crate::wire::PROTOCOL_VERSION;
-use crate::wire::admin::AcceptedLosses;
+use crate::wire::admin::{AcceptedLosses, LossConsent};
 
 /// Connection and retry settings of an [`AdminClient`].
 #[derive(Clone)]
@@ -123,8 +123,8 @@ pub struct AdminClient<N: Net = TcpNet> {
     version_max: u16,
     /// Whether a request is repeated while an index of keys is being built.
     waits_for_index: bool,
-    /// The losses that a change may cause as a side effect; `None` for all.
-    accepted: Option<AcceptedLosses>,
+    /// The losses that a change may cause as a side effect.
+    accepted: Option<LossConsent>,
     members: KnownMembers,
     link: Arc<Mutex<Link>>,
 }
@@ -147,7 +147,7 @@ impl<N: Net> AdminClient<N> {
             net,
             version_max: PROTOCOL_VERSION,
             waits_for_index: true,
-            accepted: Some(AcceptedLosses::new()),
+            accepted: Some(LossConsent::Only(AcceptedLosses::new())),
             members,
             link,
         }

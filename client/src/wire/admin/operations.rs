@@ -17,7 +17,7 @@
 //! `draft` and `handler` can use the node's `AdminContext` as `admin` and the `Principal` as `caller`, and `handler`
 //! also the `Call` as `call`.
 //!
-//! An operation that can lose events as a side effect has the argument `accepted`, and an arm in `accepted_losses`
+//! An operation that can lose events as a side effect has the argument `accepted`, and an arm in `loss_consent`
 //! of `redefine.rs`. The leader checks that before it calls the handler.
 //!
 //! The names of operations and arguments are part of the wire format. A new row goes at the end.
@@ -148,7 +148,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Sets or unsets QoS properties. If one change is invalid, none is applied.
-    priv fn set_qos(target: Target, wish as spec: QosSpec, accepted as _accepted: Option<AcceptedLosses>)
+    priv fn set_qos(target: Target, wish as spec: QosSpec, accepted as _accepted: Option<LossConsent>)
         -> Answer<QosSet> = SetQos {
         kind: Change, on: Leader, needs: manage(target.channel()), record: of_target(target), outcome: None,
         draft: Some(admin.draft_qos(target, &spec)?),
@@ -200,7 +200,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
 
     /// Changes the event types that an admin or a proxy receives (OMG `subscription_change`).
     priv fn subscribe(target: Target, add: Vec<TypePattern>, remove: Vec<TypePattern>,
-        accepted as _accepted: Option<AcceptedLosses>) -> Answer<Subscribed> = Subscribe {
+        accepted as _accepted: Option<LossConsent>) -> Answer<Subscribed> = Subscribe {
         kind: Idempotent, on: Leader, needs: manage(target.channel()), record: of_target(target), outcome: None,
         draft: Some(qos::draft_types(target, add, remove)),
         handler: call.changed(admin.subscribe(&target, add, remove).await)
@@ -319,7 +319,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Replaces or removes the filter of a proxy, a consumer admin or a supplier admin.
-    priv fn set_filter(target: Target, filter: Option<String>, accepted as _accepted: Option<AcceptedLosses>)
+    priv fn set_filter(target: Target, filter: Option<String>, accepted as _accepted: Option<LossConsent>)
         -> Answer<FilterChanged> = SetFilter {
         kind: Idempotent, on: Leader, needs: manage(target.channel()), record: of_target(target), outcome: None,
         draft: Some(filters::draft_filter(target, filter.as_deref())),
@@ -369,7 +369,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
 
     /// Moves a proxy back into history or forward, so that every retained event from `start` on is pending.
     /// The proxy gets a new id and a new ledger.
-    priv fn seek(channel: Name, proxy: Name, start: Start, accepted as _accepted: Option<AcceptedLosses>)
+    priv fn seek(channel: Name, proxy: Name, start: Start, accepted as _accepted: Option<LossConsent>)
         -> Answer<ProxyMoved> = Seek {
         kind: Change, on: Leader, needs: manage(channel), record: defined(Proxy, "changed", Some(channel), proxy),
         outcome: None, draft: Some(admin.draft_seek(channel, proxy, start)?),
@@ -604,7 +604,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Changes a bridge, all or nothing. The legs that stay keep their waiting events.
-    priv fn update_bridge(name: Name, update: BridgeUpdate, accepted as _accepted: Option<AcceptedLosses>)
+    priv fn update_bridge(name: Name, update: BridgeUpdate, accepted as _accepted: Option<LossConsent>)
         -> Answer<BridgeUpdated> = UpdateBridge {
         kind: Change, on: Leader, needs: Operator, record: defined(Bridge, "changed", None, name), outcome: None,
         draft: Some(admin.draft_bridge_update(name, update)?),
@@ -859,7 +859,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
 
     /// Creates a quota, or replaces all of it. A limit below the present use refuses only what is new, but
     /// history beyond `max_bytes` is trimmed at once.
-    priv fn set_quota(name: Name, spec: QuotaSpec, accepted as _accepted: Option<AcceptedLosses>)
+    priv fn set_quota(name: Name, spec: QuotaSpec, accepted as _accepted: Option<LossConsent>)
         -> Answer<QuotaReport> = SetQuota {
         kind: Idempotent, on: Leader, needs: Operator, record: defined(Quota, "changed", None, name), outcome: None,
         draft: Some(quotas::draft_quota(name, spec)?),

@@ -11,18 +11,36 @@ use crate::types::{Forecast, LossKind, Name};
 #[doc(hidden)]
 pub type AcceptedLosses = BTreeSet<(LossKind, Option<Name>)>;
 
+/// What a single change may lose as a side effect. A request without it may lose nothing.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LossConsent {
+    /// Whatever it does.
+    All,
+    /// Only these.
+    Only(AcceptedLosses),
+}
+
+impl LossConsent {
+    /// The consent to these losses, or with `None` to all.
+    pub fn of(accepted: Option<AcceptedLosses>) -> LossConsent {
+        accepted.map_or(LossConsent::All, LossConsent::Only)
+    }
+}
+
 impl AdminServiceRequest {
-    /// The only losses that this change may cause as a side effect. `None` if it accepts all, as one from a
-    /// client of protocol 18 does, or if it has no side effects.
+    /// The argument `accepted` of a change that can lose events as a side effect. Release 0.6.0 neither sends
+    /// nor forwards a value for it.
     #[doc(hidden)]
-    pub fn accepted_losses(&self) -> Option<&AcceptedLosses> {
+    pub fn loss_consent(&self) -> Option<&Option<LossConsent>> {
         match self {
             Self::SetQos { accepted, .. }
             | Self::Subscribe { accepted, .. }
             | Self::SetFilter { accepted, .. }
             | Self::Seek { accepted, .. }
             | Self::UpdateBridge { accepted, .. }
-            | Self::SetQuota { accepted, .. } => accepted.as_ref(),
+            | Self::SetQuota { accepted, .. } => Some(accepted),
             _ => None,
         }
     }

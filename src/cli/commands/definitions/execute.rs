@@ -14,7 +14,7 @@ use crate::support::exit::Failure;
 use crate::support::interrupt::Shutdown;
 use crate::support::output;
 use crate::wire::admin::{
-    AcceptedLosses, AdminServiceRequest as Request, AdminServiceResponse as Response,
+    AcceptedLosses, AdminServiceRequest as Request, AdminServiceResponse as Response, LossConsent,
 };
 
 /// Returns the changes that were made. After a failure or a signal, only the requests in flight finish.
@@ -22,13 +22,19 @@ use crate::wire::admin::{
 pub async fn all<'a>(
     admin: &Admin,
     changes: &'a [Change],
-    order: Order,
+    mut order: Order,
     accepts_all: bool,
     with_line: &dyn Fn(&Key, &str) -> String,
 ) -> Result<(Vec<&'a Change>, Option<Failure>), Failure> {
     let seen = changes.iter().flat_map(|change| &change.losses);
-    let accepted =
+    let accepted: Option<AcceptedLosses> =
         (!accepts_all).then(|| seen.map(|loss| (loss.kind, loss.channel.clone())).collect());
+    // Of the requests outside the steps, only a quota that covers further channels can lose events.
+    for request in order.first.iter_mut().flatten().flat_map(|job| &mut job.requests) {
+        if let Request::SetQuota { accepted: of_request, .. } = request {
+            *of_request = Some(LossConsent::of(accepted.clone()));
+        }
+    }
     let mut run = Run {
         admin,
         changes,

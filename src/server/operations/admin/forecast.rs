@@ -11,7 +11,12 @@ use crate::core::delivery::NewFilter;
 use crate::core::machine::{Command, Effects, Machine, Trial};
 use crate::support::actions::check_consent;
 use crate::types::{ExpectedLoss, Forecast, LossKind, Name, Rejection, Right, Start};
-use crate::wire::admin::AdminServiceRequest as Request;
+use crate::wire::admin::{AcceptedLosses, AdminServiceRequest as Request, LossConsent};
+
+/// The hint for a request that could not say whether it accepts losses.
+const CANNOT_CONSENT: &str = "a client or node of release 0.6.0 cannot pass consent on, even with --yes: if \
+    you mean it, send the change to an upgraded node, with --yes from a later command line, or over HTTP \
+    with accept_losses";
 
 /// One item of a forecast.
 pub(super) enum Step {
@@ -57,8 +62,17 @@ impl AdminContext {
         caller: &Principal,
         request: &Request,
     ) -> Result<(), Rejection> {
-        let Some(accepted) = request.accepted_losses() else { return Ok(()) };
-        check_consent(&self.forecast(caller, vec![request.clone()]).await, accepted)
+        let accepted = match request.loss_consent() {
+            None | Some(Some(LossConsent::All)) => return Ok(()),
+            Some(Some(LossConsent::Only(accepted))) => Some(accepted),
+            Some(None) => None,
+        };
+        let forecast = self.forecast(caller, vec![request.clone()]).await;
+        match accepted {
+            Some(accepted) => check_consent(&forecast, accepted),
+            None => check_consent(&forecast, &AcceptedLosses::new())
+                .map_err(|why| why.hint(CANNOT_CONSENT)),
+        }
     }
 
     pub(super) async fn effects_of_requests(
