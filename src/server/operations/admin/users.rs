@@ -7,6 +7,7 @@ use super::drafts::{Draft, finished};
 use crate::core::machine::{
     Command, LaneTarget, LaterRightsChange, Machine, RightsChange, WebhookUpdate, unknown_user,
 };
+use crate::support::env::Runtime;
 use crate::types::{Cause, Code, Name, Opener, Rejection, Rights, TokenDigest, User};
 use crate::wire::admin::{UserChange, UserList, UserReport};
 
