@@ -278,6 +278,9 @@ impl Nack {
     /// minute.
     #[doc(hidden)]
     pub const BACK_OFF: u64 = u64::MAX - 1;
+    /// The shortest `delay_ms`, which declines the proxy's pause. No later event passes meanwhile.
+    #[doc(hidden)]
+    pub const AT_ONCE: u64 = 1;
     /// Added to a `delay_ms`, so that no failed attempt is counted.
     const SNOOZE: u64 = 1 << 62;
 

@@ -16,6 +16,7 @@ use super::jobs::activity::RecentWork;
 use super::jobs::outputs::FullOutputs;
 use super::leases::LeaseActions;
 use super::owner::Owner;
+use super::proxy::delays::Redelivery;
 use super::proxy::failures::FailureCounts;
 use super::proxy::queue::Queue;
 use super::proxy::serve::DispatchContext;
@@ -382,8 +383,11 @@ impl Dispatcher {
         now: Timestamp,
     ) {
         let delay_ms = delay_ms.min(limits::NACK_DELAY_MS_MAX);
-        let until = (delay_ms > 0).then(|| now.plus_millis(delay_ms));
-        self.change(proxy, ranges, |queue, range| queue.nack(range, from, until, reasons, now));
+        let chosen = (delay_ms > 0).then(|| Redelivery::At(now.plus_millis(delay_ms)));
+        self.change(proxy, ranges, |queue, range| {
+            let again = chosen.unwrap_or_else(|| queue.after_pause(now));
+            queue.nack(range, from, again, reasons);
+        });
     }
 
     /// Whether an [`Action::Delay`] is to come.

@@ -23,6 +23,8 @@ pub enum Wait {
     KeyRetries(u32),
     /// The end of a redelivery delay.
     Delay(Timestamp),
+    /// The end of the pause of this failed event, which stays in front on an exclusive proxy.
+    Pause(Seq),
     /// The proxy or its admin is suspended.
     Resume,
     /// The proxy has too many spent jobs, for which the dead letters have no room.
@@ -211,6 +213,7 @@ impl Queue {
             self.definition.is_suspended.then_some(Wait::Resume),
             self.definition.awaits_letter_room.then_some(Wait::LetterRoom),
             stalled.map(|filter| Wait::Unreadable(filter.watermark)),
+            self.awaited_pause().map(Wait::Pause),
             is_full.then_some(Wait::InFlightLimit(service.max_in_flight)),
             (self.running_room() == 0).then_some(Wait::RunningLimit(service.max_running)),
             self.attached.is_empty().then(|| self.wait_for_worker()),

@@ -1,6 +1,7 @@
 //! Superseded and cancelled events, with the dispatcher on the real machine.
 
 mod forecast;
+mod order;
 mod retries;
 
 use crate::dispatch::{Action, Attachment, ConsumerKey, Dispatcher, Mode};
@@ -70,6 +71,11 @@ impl Leader {
                     Action::CountAttempts { proxy, proposal, sequences } => {
                         self.world.apply(Command::CountAttempts { proxy, sequences }).unwrap();
                         self.dispatcher.applied(proxy, proposal, false, self.now);
+                    }
+                    Action::Hold { proxy, holder } => {
+                        self.world.apply(Command::Hold { proxy, holder }).unwrap();
+                        self.dispatcher.held(proxy, true, self.now);
+                        self.dispatcher.channel_touched(CHANNEL);
                     }
                     _ => {}
                 }

@@ -226,7 +226,7 @@ async fn a_cancelled_poll_takes_nothing_and_a_vanished_worker_loses_its_lease() 
 #[tokio::test]
 async fn an_exclusive_proxy_stays_with_one_named_worker() {
     let cluster = cluster(1, &[]).await;
-    define(&cluster, "--qos exclusive_consumer=true --qos ack_wait=8s,redelivery_delay=0").await;
+    define(&cluster, "--qos exclusive_consumer=true --qos ack_wait=8s").await;
     publish(&cluster, 3).await;
     let http = &nodes(&cluster)[0];
     http.send("POST", PULL, "").await.json(400);
@@ -244,6 +244,22 @@ async fn an_exclusive_proxy_stays_with_one_named_worker() {
     assert_eq!(column(&taken_over, "seq"), [2, 3]);
     assert!(taken_over[0]["fencing"].as_u64() > first[0]["fencing"].as_u64());
     assert_eq!(settle(http, json!({"ack": column(&second, "token")})).await, ["fenced"]);
+}
+
+#[tokio::test]
+async fn no_event_passes_one_that_an_exclusive_worker_has_nacked() {
+    let cluster = cluster(1, &[]).await;
+    define(&cluster, "--qos exclusive_consumer=true").await;
+    publish(&cluster, 2).await;
+    let http = &nodes(&cluster)[0];
+    let request = json!({"consumer": "a", "max": 1, "wait_ms": 30_000});
+    let mut events = pull(http, request.clone()).await;
+    for mut nack in [json!({}), json!({"delay_ms": 0})] {
+        nack["nack"] = json!(column(&events, "token"));
+        assert_eq!(settle(http, nack).await, ["ok"]);
+        events = pull(http, request.clone()).await;
+        assert_eq!(column(&events, "seq"), [1]);
+    }
 }
 
 #[tokio::test]

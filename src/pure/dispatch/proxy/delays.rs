@@ -10,7 +10,32 @@ use crate::types::{ProxyId, RedeliveryDelays, Seq, SeqRange, SeqRanges, Timestam
 /// The longest back-off at a proxy that has no delays, which happens only with the defaults of protocol 18.
 const DEFAULT_DELAY_MAX_MS: u64 = 60_000;
 
+/// When a failed event comes again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Redelivery {
+    AtOnce,
+    /// At a time that its consumer has chosen. Later events pass it meanwhile.
+    At(Timestamp),
+    /// After the proxy's pause, which doubles up to `max_ms` unless that is 0.
+    AfterPause {
+        from: Timestamp,
+        max_ms: u64,
+    },
+}
+
 impl Dispatcher {
+    /// Like [`Dispatcher::nack_with`], with neither a delay nor the proxy's pause.
+    pub fn nack_at_once(
+        &mut self,
+        proxy: ProxyId,
+        from: Option<ConsumerKey>,
+        (ranges, reasons): (&SeqRanges, &Reasons),
+    ) {
+        self.report(proxy, |queue| {
+            ranges.iter().for_each(|range| queue.nack(range, from, Redelivery::AtOnce, reasons));
+        });
+    }
+
     /// Like [`Dispatcher::nack_with`] without a delay. If the proxy has no delays, they double from a
     /// second to a minute.
     pub fn back_off(
@@ -25,9 +50,9 @@ impl Dispatcher {
                 || queue.definition.service.delay_max_ms > 0;
             let max_ms =
                 if has_own { queue.definition.service.delay_max_ms } else { DEFAULT_DELAY_MAX_MS };
+            let again = Redelivery::AfterPause { from: now, max_ms };
             for seq in queue.in_flight_at(from, ranges) {
-                let until = queue.pause_up_to(seq, max_ms, now);
-                queue.nack(SeqRange::one(seq), from, until, reasons, now);
+                queue.nack(SeqRange::one(seq), from, again, reasons);
             }
         });
     }
@@ -65,12 +90,29 @@ impl Queue {
         held.map(|entry| entry.seq).collect()
     }
 
-    /// The end of the proxy's delay for an event that fails now.
-    pub(super) fn pause_after(&self, seq: Seq, now: Timestamp) -> Option<Timestamp> {
-        self.pause_up_to(seq, self.definition.service.delay_max_ms, now)
+    /// The redelivery of an event that fails now, and whose consumer has chosen no time.
+    pub fn after_pause(&self, now: Timestamp) -> Redelivery {
+        Redelivery::AfterPause { from: now, max_ms: self.definition.service.delay_max_ms }
     }
 
-    fn pause_up_to(&self, seq: Seq, max_ms: u64, now: Timestamp) -> Option<Timestamp> {
+    /// Whether the proxy delivers nothing while an event is in its pause. With `order_by_key`, only the
+    /// event's key waits.
+    pub(super) fn waits_for_pauses(&self) -> bool {
+        self.definition.service.exclusive && !self.definition.service.by_key
+    }
+
+    /// The first event whose pause the whole proxy waits for.
+    pub fn awaited_pause(&self) -> Option<Seq> {
+        self.paused_in_front.first().copied().filter(|_| self.waits_for_pauses())
+    }
+
+    /// The time for which an event waits. Call it before its failure is counted.
+    pub(super) fn time_of(&self, seq: Seq, again: Redelivery) -> Option<Timestamp> {
+        let (now, max_ms) = match again {
+            Redelivery::AtOnce => return None,
+            Redelivery::At(until) => return Some(until),
+            Redelivery::AfterPause { from, max_ms } => (from, max_ms),
+        };
         let failures = self.window.get(seq)?.attempts.failed.saturating_add(1);
         // A hash spreads the events that fail together, and keeps dispatch deterministic.
         let random = xxh3_64_with_seed(&seq.to_le_bytes(), now.0 ^ self.id.0);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::delays::Redelivery;
 use super::exclusive::HolderState;
 use super::failures::{Failure, Failures, Reasons};
 use super::key_order::{KeyOrder, KeyRules};
@@ -62,6 +63,8 @@ pub(crate) struct Queue {
     pub(crate) pages: ProxyPages,
     /// The slots of the window in state `Delayed`.
     delayed: BTreeSet<(Timestamp, Seq)>,
+    /// Those of them that no event may pass.
+    pub(super) paused_in_front: BTreeSet<Seq>,
     pub(crate) passed: PassedEvents,
     pub(crate) key_order: KeyOrder,
     /// How many more events may move into `key_order` in this poll.
@@ -139,6 +142,7 @@ impl Queue {
             subjects: Subjects::default(),
             pages: ProxyPages::default(),
             delayed: BTreeSet::new(),
+            paused_in_front: BTreeSet::new(),
             passed: PassedEvents::default(),
             reads_left: limits::DISPATCH_EVENTS_MAX,
             type_filter,
@@ -250,7 +254,7 @@ impl Queue {
             self.window.iter().filter(|s| s.state.is_at(consumer)).map(|s| s.seq).collect();
         for seq in held {
             if departure == Departure::Lost {
-                self.fail(seq, None, Failure::ConnectionLost);
+                self.fail(seq, Redelivery::AtOnce, Failure::ConnectionLost);
             } else {
                 self.requeue(seq, None);
             }
@@ -425,7 +429,7 @@ impl Queue {
         mut visit: impl FnMut(Seq),
     ) {
         let (ready, delayed) = (&mut self.ready, &mut self.delayed);
-        let retries = &mut self.retries.ready;
+        let (retries, paused_in_front) = (&mut self.retries.ready, &mut self.paused_in_front);
         let rules = self.key_order.rules;
         let mut keyed = Vec::new();
         self.window.vacate(ranges, |slot| {
@@ -439,6 +443,7 @@ impl Queue {
                 }
                 State::Delayed { until } => {
                     delayed.remove(&(until, slot.seq));
+                    paused_in_front.remove(&slot.seq);
                 }
                 State::InFlight { .. } | State::Vacant => {}
             }
@@ -455,14 +460,13 @@ impl Queue {
     }
 
     /// Counts a failed attempt. Events in flight at another consumer are left alone; events that
-    /// already wait are delayed until at least `until`.
+    /// already wait are delayed until at least a time that was chosen.
     pub fn nack(
         &mut self,
         range: SeqRange,
         from: Option<ConsumerKey>,
-        until: Option<Timestamp>,
+        again: Redelivery,
         reasons: &Reasons,
-        now: Timestamp,
     ) {
         self.hear_from(from);
         let slots: Vec<(Seq, State)> =
@@ -472,14 +476,14 @@ impl Queue {
                 self.forget_range(SeqRange::one(seq));
                 continue;
             }
-            match state {
-                State::InFlight { .. } if from.is_none_or(|c| state.is_at(c)) => {
+            match (state, again) {
+                (State::InFlight { .. }, _) if from.is_none_or(|c| state.is_at(c)) => {
                     let failure = Failure::reported(reasons.get(&seq).map_or("", String::as_str));
-                    self.fail(seq, until.or_else(|| self.pause_after(seq, now)), failure);
+                    self.fail(seq, again, failure);
                 }
-                State::Ready if until.is_some() => self.retry(seq, until),
-                State::Delayed { until: now } if until.is_some_and(|t| t > now) => {
-                    self.retry(seq, until);
+                (State::Ready, Redelivery::At(until)) => self.retry(seq, Some(until)),
+                (State::Delayed { until: earlier }, Redelivery::At(until)) if until > earlier => {
+                    self.retry(seq, Some(until));
                 }
                 _ => {}
             }
@@ -554,8 +558,8 @@ impl Queue {
     }
 
     /// Counts a failed attempt: the event is redelivered, or dead-lettered after its last attempt.
-    fn fail(&mut self, seq: Seq, until: Option<Timestamp>, failure: Failure) {
-        if self.count_failure(seq, until, failure) {
+    fn fail(&mut self, seq: Seq, again: Redelivery, failure: Failure) {
+        if self.count_failure(seq, again, failure) {
             let unrecorded = self.window.get(seq).map_or(0, |slot| slot.attempts.unrecorded);
             self.record_attempts(seq, unrecorded.into());
             self.exhaust(SeqRange::one(seq));
@@ -563,7 +567,8 @@ impl Queue {
     }
 
     /// Counts a failed attempt, and requeues the event. Returns whether the attempt was its last.
-    fn count_failure(&mut self, seq: Seq, until: Option<Timestamp>, failure: Failure) -> bool {
+    fn count_failure(&mut self, seq: Seq, again: Redelivery, failure: Failure) -> bool {
+        let until = self.time_of(seq, again);
         let max = self.definition.service.max_deliveries;
         let Some(slot) = self.window.get_mut(seq) else { return false };
         // However short the attempt was, the next leader is to know of it.
@@ -575,7 +580,14 @@ impl Queue {
         let spent = slot.attempts.are_exhausted(max);
         self.note_failure(seq, failure, spent);
         // The lease is over, even if a dead letter is lost with this leader.
-        self.retry(seq, until.filter(|_| !spent));
+        let until = until.filter(|_| !spent);
+        if until.is_some() && self.waits_for_pauses() && !matches!(again, Redelivery::At(_)) {
+            // The pause is not recorded, because the next leader lets events pass a recorded delay.
+            self.requeue(seq, until);
+            self.paused_in_front.insert(seq);
+        } else {
+            self.retry(seq, until);
+        }
         spent
     }
 
@@ -605,6 +617,7 @@ impl Queue {
         let Some(slot) = self.window.get_mut(seq) else { return };
         if let State::Delayed { until } = slot.state {
             self.delayed.remove(&(until, seq));
+            self.paused_in_front.remove(&seq);
         }
         let before = slot.state;
         // Without a record, the next leader takes an attempt that was counted ahead for a failed one.
@@ -666,12 +679,13 @@ impl Queue {
     }
 
     /// Whether delivery is stopped: the proxy is suspended, or waits for room among the dead letters, a new
-    /// holder or a claim.
+    /// holder, a claim or a pause.
     pub fn is_halted(&self) -> bool {
         self.definition.is_suspended
             || self.definition.awaits_letter_room
             || self.successor().is_some()
             || self.awaits_claim()
+            || self.awaited_pause().is_some()
     }
 
     /// When the next timer is due.
@@ -742,9 +756,9 @@ impl Queue {
             if self.blames_holder(consumer, due) {
                 self.requeue(seq, None);
             } else if awaits_demand && self.window.get(seq).is_some_and(|slot| slot.is_lenient) {
-                self.count_failure(seq, self.pause_after(seq, now), failure);
+                self.count_failure(seq, self.after_pause(now), failure);
             } else {
-                self.fail(seq, self.pause_after(seq, now), failure);
+                self.fail(seq, self.after_pause(now), failure);
             }
         }
     }

@@ -8,13 +8,13 @@ use crate::types::{QosKey, Seq, SeqRanges};
 const DAY_MS: u64 = 86_400_000;
 
 impl Leader {
-    fn wait(&mut self, ms: u64) -> Vec<Seq> {
+    pub(super) fn wait(&mut self, ms: u64) -> Vec<Seq> {
         self.now = self.now.plus_millis(ms);
         self.run()
     }
 
     /// Fails over to a leader of a later tenure than all events, and attaches to it.
-    fn replace(&mut self) {
+    pub(super) fn replace(&mut self) {
         self.world.apply(Command::BeginProtocol16).unwrap();
         self.fail_over();
         self.attach(PROXY);

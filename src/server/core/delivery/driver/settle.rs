@@ -88,6 +88,7 @@ impl Driver {
                     (wire::Nack::BACK_OFF, _) => {
                         self.dispatcher.back_off(proxy, from, events, now);
                     }
+                    (wire::Nack::AT_ONCE, _) => self.dispatcher.nack_at_once(proxy, from, events),
                     (_, Some(ms)) => self.dispatcher.snooze(proxy, from, &nack.sequences, ms, now),
                     _ => self.dispatcher.nack_with(proxy, from, events, nack.delay_ms, now),
                 }

@@ -166,7 +166,9 @@ impl Case<'_> {
             Wait::Start(at) | Wait::Delay(at) | Wait::Pacing(at) => {
                 explanation.details.until_us = Some(self.channel.calendar.date(at).0);
             }
-            Wait::Key(seq) | Wait::Unreadable(seq) => explanation.details.waits_for = Some(seq),
+            Wait::Key(seq) | Wait::Pause(seq) | Wait::Unreadable(seq) => {
+                explanation.details.waits_for = Some(seq)
+            }
             _ => {}
         }
         explanation
@@ -207,6 +209,10 @@ impl Case<'_> {
             Wait::Delay(at) => {
                 ("delay", format!("the end of a delay before its next delivery, at {}.", when(at)))
             }
+            Wait::Pause(seq) => (
+                "delay",
+                format!("event {seq}, which has failed, and stays in front on an exclusive proxy: see {}.", explain(seq)),
+            ),
             Wait::Resume if self.proxy.suspended => (
                 "suspended",
                 format!(

@@ -161,6 +161,7 @@ fn each_wait_has_its_sentence() {
         (Wait::KeyLimit(2), "key_limit: max_in_flight_per_key=2"),
         (Wait::KeyRetries(8), "key_limit: share of max_in_flight, which is 8"),
         (Wait::Delay(at(105)), "delay: in 5s."),
+        (Wait::Pause(2), "delay: event 2, which has failed"),
         (Wait::Resume, "suspended: `aqueduct admin resume c a`"),
         (Wait::LetterRoom, "dead_letters_full: `aqueduct dead replay c --all`"),
         (Wait::Consumer, "no_consumer: `aqueduct events ls c --proxy p`"),
