@@ -266,6 +266,10 @@ impl StateView for MachinePair<'_> {
         Some(FilterView { revision, watermark, on_error, keeps_unknown })
     }
 
+    fn has_dead_letters(&self, channel: ChannelId) -> bool {
+        self.channel(channel).is_some_and(Channel::is_ordinary)
+    }
+
     fn chooses_on_filter_error(&self, proxy: ProxyId) -> bool {
         self.of_proxy(proxy).proxy(proxy).is_some_and(|proxy| {
             let channel = self.channel(proxy.channel());

@@ -173,6 +173,8 @@ fn troubled_proxies(report: &StatusReport) -> String {
             format!("proxy '{proxy}' of channel '{channel}' is {}", activity.condition.as_str());
         if activity.filter_lacks_name {
             message.push_str(": its filter does not find a name that it reads");
+        } else if activity.filter_discards {
+            message.push_str(": it discards events for which its filter fails");
         }
         let hint = format!("{} says why", advice!(explain_proxy, channel, proxy));
         text += &warning(&message, &hint);

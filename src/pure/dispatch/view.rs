@@ -115,6 +115,11 @@ pub trait StateView {
     /// The `on_filter_error` of the channel itself, which applies to plain subscribers.
     fn on_filter_error(&self, channel: ChannelId) -> OnFilterError;
 
+    /// Whether the channel has dead letters. Another discards what would become one.
+    fn has_dead_letters(&self, _channel: ChannelId) -> bool {
+        true
+    }
+
     /// Whether somebody has set `on_filter_error` for this proxy, at any level.
     fn chooses_on_filter_error(&self, _proxy: ProxyId) -> bool {
         false

@@ -2,7 +2,7 @@
 //! a spent job is.
 
 use super::{Channel, Machine, Proxy};
-use crate::types::{ChannelId, ProxyId, Seq, SeqRange};
+use crate::types::{ChannelId, OnFilterError, Outcome, ProxyId, Seq, SeqRange};
 
 /// Whether a channel takes another dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,6 +11,14 @@ pub(super) enum LetterRoom {
     /// Only if this letter of this dead-letter channel goes, which its proxies are done with.
     InPlaceOf(ChannelId, Seq),
     Full,
+}
+
+/// The last letter that a proxy has discarded because its filter failed. Which earlier ones it has missed in that
+/// way is not recorded, so none of them counts as consumed.
+fn last_missed_letter(proxy: &Proxy) -> Option<Seq> {
+    let discards = proxy.on_filter_error() == OnFilterError::DeadLetter
+        && proxy.counts().get(Outcome::Discarded) > 0;
+    proxy.filter_errors().latest.as_ref().filter(|_| discards).map(|error| error.seq)
 }
 
 impl Machine {
@@ -31,9 +39,10 @@ impl Machine {
         consumed.map_or(LetterRoom::Full, |run| LetterRoom::InPlaceOf(dead.id(), run.first))
     }
 
-    /// The letters that a proxy has acknowledged and that none waits for, ascending.
+    /// The letters that a proxy has acknowledged and that none waits for or may have missed, ascending.
     fn consumed_letters(&self, dead: &Channel) -> impl Iterator<Item = SeqRange> {
-        let mut from = 0;
+        let missed = self.proxies(dead.id()).filter_map(last_missed_letter).max();
+        let mut from = missed.map_or(0, |seq| seq.saturating_add(1));
         std::iter::from_fn(move || {
             loop {
                 let first = dead.letters.acked.next_from(from)?;

@@ -175,3 +175,19 @@ async fn a_name_that_no_event_has_is_refused_or_makes_its_proxy_failing() {
     run(&cluster, "pub default x --field sise=0").await;
     until(&cluster, "status", json!({"troubled_proxy_count": 0})).await;
 }
+
+#[tokio::test]
+async fn a_proxy_that_discards_events_for_which_its_filter_fails_is_failing() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create live --qos event_reliability=best_effort").await;
+    run(&cluster, "proxy create live p --filter size>1").await;
+    run(&cluster, "pub live x --field size=big").await;
+
+    let proxy = json!({"proxy": "p", "condition": "failing", "filter_discards": true});
+    until(&cluster, "status", json!({"troubled_proxies": [proxy]})).await;
+    ledger(&cluster, "live", "p", json!({"discarded": 1, "filter_errors": 1})).await;
+    let text = both(&cluster.run(&["explain", "live", "--proxy", "p"]).await);
+    assert!(text.contains("It discards events for which its filter fails"), "{text}");
+    run(&cluster, "qos set live --proxy p on_filter_error=deliver").await;
+    until(&cluster, "status", json!({"troubled_proxy_count": 0})).await;
+}

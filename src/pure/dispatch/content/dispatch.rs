@@ -125,6 +125,16 @@ impl Dispatcher {
         filters.lacking_name(Owner::Proxy(proxy)).filter(|_| !view.chooses_on_filter_error(proxy))
     }
 
+    /// Whether the proxy's present filter has failed in this tenure for an event, which is discarded because its
+    /// channel has no dead letters. Whoever has set `on_filter_error` expects that.
+    pub(crate) fn filter_discards(&self, view: &impl StateView, proxy: ProxyId) -> bool {
+        self.queues.get(&proxy).is_some_and(|queue| {
+            queue.filter.as_ref().is_some_and(|filter| filter.has_given_up)
+                && !view.has_dead_letters(queue.definition.channel)
+                && !view.chooses_on_filter_error(proxy)
+        })
+    }
+
     /// Like [`Dispatcher::pull`]. The request does not end empty before its page is loaded and a
     /// filter has evaluated the events accepted so far, for up to [`limits::FILTER_PULL_WAIT_MS`].
     pub fn pull_evaluated(

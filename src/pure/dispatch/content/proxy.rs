@@ -26,6 +26,8 @@ pub(crate) struct ProxyFilter {
     pub excluded: SeqRanges,
     /// Those of them that become dead letters, with the reason.
     dead_letters: BTreeMap<Seq, String>,
+    /// Whether there has been such an event.
+    pub has_given_up: bool,
     /// Events whose failed evaluation is not counted yet.
     errors: SeqRanges,
     latest_error: Option<FilterError>,
@@ -169,6 +171,7 @@ impl Queue {
         filter.excluded.insert_all(&failed);
         let letters = matches.dead_letters.into_iter().filter(|(seq, _)| failed.contains(*seq));
         filter.dead_letters.extend(letters);
+        filter.has_given_up |= !filter.dead_letters.is_empty();
         let errors = view.unsettled_among(self.id, &matches.errors);
         filter.errors.insert_all(&errors);
         if let Some(error) = matches.latest_error.filter(|_| !errors.is_empty()) {

@@ -8,7 +8,8 @@ use crate::machine::{
     SettlePart, Target,
 };
 use crate::types::{
-    ChannelId, Name, Outcome, ProxyId, Qos, QosKey, Seq, SeqRange, SeqRanges, Start, Subscription,
+    ChannelId, FilterError, Name, Outcome, ProxyId, Qos, QosKey, Seq, SeqRange, SeqRanges, Start,
+    Subscription,
 };
 
 const CHANNEL: ChannelId = ChannelId(2);
@@ -150,6 +151,29 @@ fn a_letter_gives_way_once_one_proxy_has_acknowledged_it_and_none_waits_for_it()
     settle(&mut world, other, SeqRanges::from_iter([1, 3]), Outcome::Filtered);
     assert_eq!(counts(&mut world), [10, 2, 1]);
     assert!(dead(&world).dead_letter(3).is_none());
+}
+
+#[test]
+fn a_letter_for_which_a_filter_has_failed_stays_although_another_proxy_acknowledges_it() {
+    let mut world = full_world();
+    let [proxy, other] = ["proxy", "other"].map(|name| consumer_of_letters(&mut world, name));
+    let (target, filter) = (Target::Proxy(proxy), Some("size > 1".into()));
+    world.apply(Command::SetFilter { target, filter }).unwrap();
+    let error = FilterError { seq: 1, kind: "cast".into(), message: "why".into() };
+    let results = FilterResults {
+        proxy,
+        revision: world.machine.proxy(proxy).unwrap().content_filter().unwrap().revision,
+        filtered: range(2, 2),
+        dead_letters: vec![(1, "why".into())],
+        errors: range(1, 1),
+        latest_error: Some(error),
+        evaluated: 3,
+        watermark: 3,
+    };
+    world.apply(Command::SettleFiltered(results)).unwrap();
+    settle(&mut world, other, range(1, 2), Outcome::Acked);
+    assert_eq!(counts(&mut world), [10, 2, 1]);
+    assert!(dead(&world).dead_letter(1).is_some() && dead(&world).dead_letter(2).is_none());
 }
 
 #[test]

@@ -59,6 +59,11 @@ impl Case<'_> {
                     "Its filter reads {name}, which none of the events that it has judged has had. \
                      Correct the name, or test it with EXISTS if it is optional. "
                 ),
+                None if activity.filter_discards => {
+                    "It discards events for which its filter fails, because this channel has no dead \
+                     letters. Correct the filter, or set on_filter_error to deliver or skip. "
+                        .into()
+                }
                 None => "Jobs are failing. ".into(),
             },
             ProxyCondition::Abandoned => "No worker has come for over a minute. ".into(),
@@ -83,7 +88,8 @@ impl Case<'_> {
             attached => count(attached as u64, "consumer"),
         };
         let is_failing = live.activity.condition == ProxyCondition::Failing;
-        let reason = if is_failing && live.lacking_name.is_none() {
+        let blames_filter = live.lacking_name.is_some() || live.activity.filter_discards;
+        let reason = if is_failing && !blames_filter {
             let (channel, proxy) = (&self.channel.name, &self.proxy.name);
             format!("No event is pending: see {}.", advice!(dead_ls_of, channel, proxy))
         } else {
