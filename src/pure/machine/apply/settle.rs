@@ -74,6 +74,9 @@ impl Machine {
         for part in &settle.parts {
             if matches!(part.outcome, Outcome::Acked | Outcome::DeadLettered) {
                 self.supersede(settle.proxy, &part.sequences);
+            } else if part.outcome == Outcome::Skipped {
+                let (proxy, channel) = self.proxy_and_channel(settle.proxy)?;
+                free_ids_of_cancelled(proxy, channel, &part.sequences);
             }
         }
         self.settle_parts(settle).map(Reply::Settled)
@@ -329,6 +332,20 @@ fn pending_of(
     ranges.flat_map(|range| proxy.settled.unsettled(range.first, range.last))
 }
 
+/// Frees the ids of the jobs that the leader skips because they were cancelled. It also skips superseded and erased
+/// events, which keep their ids. Where the machine cannot tell, it waits for the note of the cancellation.
+fn free_ids_of_cancelled(proxy: &Proxy, channel: &mut Channel, skipped: &SeqRanges) {
+    if channel.keeps_latest() {
+        return;
+    }
+    let cancelled: SeqRanges = pending_of(proxy, channel, skipped)
+        .flat_map(|range| range.first..=range.last)
+        .filter(|seq| !proxy.obsolete.contains(*seq))
+        .filter(|seq| channel.slot(*seq).is_some_and(|slot| !slot.is_erased()))
+        .collect();
+    channel.free_ids(cancelled.iter());
+}
+
 /// With `keep_first`, records which events a proxy with a filter is about to finish. Once they are settled,
 /// nothing tells them from those that it has filtered out.
 fn free_subjects(proxy: &Proxy, channel: &mut Channel, part: &SettlePart) {
@@ -390,6 +407,10 @@ fn settle_part(
             answer.settled += found.len();
             first = found.last.checked_add(1);
         }
+    }
+    // With more proxies, another may do the work.
+    if matches!(part.outcome, Outcome::Expired | Outcome::Discarded) && channel.proxies.len() == 1 {
+        channel.free_ids(released.iter().copied());
     }
     channel.slots.release(released.into_iter());
 }

@@ -21,7 +21,7 @@ const FORGOTTEN_PER_KEY: usize = 4;
 /// The same for one sweep, which shrinks a channel that nobody publishes to.
 const FORGOTTEN_PER_SWEEP: usize = 32_768;
 
-/// In place of the time of acceptance, it marks a key that a cancellation has freed. The entry stays, so that
+/// In place of the time of acceptance, it marks a key that was freed. The entry stays, so that
 /// an older one with its key does not count again when the state is loaded.
 const FREED: Timestamp = Timestamp(u64::MAX);
 

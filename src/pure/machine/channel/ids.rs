@@ -44,10 +44,10 @@ impl Channel {
         self.dedup.insert(self.id, (key, content), seq, (retention, now));
     }
 
-    /// Lets the ids of cancelled events be used again, because their work will not be done.
-    pub(in crate::machine) fn free_ids(&mut self, cancelled: impl Iterator<Item = SeqRange>) {
+    /// Lets the ids of events be used again whose work will not be done.
+    pub(in crate::machine) fn free_ids(&mut self, undone: impl Iterator<Item = SeqRange>) {
         if !self.slots.level.follows(OldRule::CancelledEventsKeepTheirIds) {
-            cancelled.for_each(|events| self.dedup.free(self.id, events));
+            undone.for_each(|events| self.dedup.free(self.id, events));
         }
     }
 }

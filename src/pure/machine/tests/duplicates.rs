@@ -2,7 +2,8 @@
 
 use super::filters::{PROXY, World};
 use super::subjects::{
-    CHANNEL, KEEP_FIRST, REPLACE, channel, event, next_publish, publish, settle_upto, world_with,
+    CHANNEL, KEEP_FIRST, KEEP_LATEST, REPLACE, channel, event, next_publish, publish, settle_upto,
+    world_with,
 };
 use crate::machine::{
     CancelledJobs, Command, Machine, Reply, SubjectKey, Transact, TransactionId, TransactionResult,
@@ -95,8 +96,12 @@ fn a_transaction_with_a_conflict_changes_nothing() {
 }
 
 #[test]
-fn each_kind_of_cancellation_frees_the_id_from_level_19_on() {
-    let cancellations: [fn(&mut World); 3] = [
+fn each_end_without_a_run_frees_the_id_from_level_19_on() {
+    let cancellations: [fn(&mut World); 6] = [
+        // The leader fails before it has noted the cancellation.
+        |world| world.settle(1, Outcome::Skipped),
+        |world| world.settle(1, Outcome::Expired),
+        |world| world.settle(1, Outcome::Discarded),
         |world| {
             let jobs = CancelledJobs { proxy: PROXY, keep_ms: 1, jobs: vec![(1, 0)] };
             world.apply(Command::NoteCancelled(Box::new(jobs))).unwrap();
@@ -129,6 +134,18 @@ fn a_replaced_event_and_one_that_is_purged_at_one_of_two_proxies_keep_their_ids(
     settle_upto(&mut world, 2);
     assert_eq!(place(&mut world, delayed(1)), Ok((1, true)));
     assert_eq!(place(&mut world, delayed(2)), Ok((2, true)));
+}
+
+#[test]
+fn an_event_that_is_superseded_or_expires_at_one_of_two_proxies_keeps_its_id() {
+    let job = || Event { dedup: Some(DedupKey(1)), ..event("s", 0) };
+    for outcome in [Outcome::Skipped, Outcome::Expired] {
+        let mut world = at_level_19(&[KEEP_LATEST]);
+        add_proxy(&mut world, "other", Start::New);
+        publish(&mut world, &[job(), event("s", 0)]);
+        world.settle(1, outcome);
+        assert_eq!(place(&mut world, job()), Ok((1, true)), "{outcome}");
+    }
 }
 
 #[test]
