@@ -1,4 +1,4 @@
-//! Random histories, compared with the naive model after each entry.
+//! Random histories. Some are compared with the naive model after each entry. The others also reach level 19.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +12,12 @@ use super::random::{Op, op, released_op};
 use super::random_jobs::{job_op, preparation};
 use super::random_users::{TOKENS, token};
 use crate::machine::{
-    Batch, Channel, DeadLetterEffect, DeadLetterRun, LiveRun, Machine, Proxy, Reply,
+    Batch, Channel, Command, DeadLetterEffect, DeadLetterRun, LiveRun, Machine, ProtocolLevel,
+    Proxy, Reply,
 };
 use crate::types::{
-    ChannelId, ClusterId, EventType, MoveState, Order, Outcome, PayloadKey, ProxyQos, QosKey,
-    RedeliveryDelays, Rejection, SeqRange, Side, Tenure, Timestamp,
+    ChannelId, ClusterId, EventType, MoveState, Order, Outcome, PayloadKey, ProxyId, ProxyQos,
+    QosKey, RedeliveryDelays, Rejection, SeqRange, Side, Tenure, Timestamp,
 };
 
 /// One entry of the log to come.
@@ -51,25 +52,97 @@ pub fn job_entries() -> impl Strategy<Value = Vec<Entry>> {
     })
 }
 
-/// The model knows no quotas, and only helps to form the commands.
-fn run_under_quota(entries: &[Entry], max: u64) {
-    let mut machine = Machine::new();
-    let mut model = Model::new();
-    machine.apply_batch(0, &batch(Tenure(0), Timestamp(0), vec![limit_bytes("q", "*", max)]));
-    let mut minutes = 0;
-    for (index, entry) in (1..).zip(entries) {
-        minutes += u64::from(entry.minutes);
-        let batch = form(entry, &model, minutes);
-        model.apply(index, &batch);
-        machine.apply_batch(index, &batch);
-        assert_eq!(machine.check_ledger(), Ok(()), "{batch:?}");
-        let quota = &machine.quota_accounts()[0];
-        assert!(quota.history <= max.saturating_sub(quota.held), "{quota:?}");
+/// A history that is not compared with the model.
+#[derive(Debug, Clone)]
+struct History {
+    entries: Vec<Entry>,
+    /// The entry before which level 19 begins. It may be beyond the last.
+    upgrade: usize,
+}
+
+fn history() -> impl Strategy<Value = History> {
+    let entries = prop_oneof![job_entries(), prop::collection::vec(entry(), 1..60)];
+    (entries, any::<prop::sample::Index>()).prop_map(|(entries, at)| {
+        let upgrade = at.index(entries.len() * 5 / 4 + 1);
+        History { entries, upgrade }
+    })
+}
+
+/// Shifts a command's lane sequence and revisions by as much as the machine differs from the model. Otherwise the
+/// first difference would get all later commands of that lane or proxy refused.
+fn adapt(command: &mut Command, model: &Model, machine: &Machine) {
+    let shift = |number: &mut u64, from: u64, to: u64| {
+        *number = number.wrapping_sub(from).wrapping_add(to);
+    };
+    let proxies = |id: ProxyId| model.proxies.get(&id).zip(machine.proxy(id));
+    match command {
+        Command::Publish(publish) => {
+            let lanes = model.lanes.get(&publish.lane).zip(machine.lane(publish.lane));
+            if let Some((modelled, real)) = lanes {
+                shift(&mut publish.first_sequence, modelled.next, real.next_sequence());
+            }
+        }
+        Command::Settle(settle) => {
+            if let Some((modelled, real)) = proxies(settle.proxy) {
+                shift(&mut settle.revision, modelled.revision(), real.revision());
+            }
+        }
+        Command::SettleFiltered(results) => {
+            if let Some((modelled, real)) = proxies(results.proxy)
+                && let Some(filter) = real.content_filter()
+            {
+                shift(&mut results.revision, modelled.filter.revision, filter.revision);
+            }
+        }
+        _ => {}
     }
-    assert_eq!(
-        Machine::decode(&machine.encode()).unwrap().quota_accounts(),
-        machine.quota_accounts()
-    );
+}
+
+/// Applies an entry to the machine and to a replica, which has gone through its snapshot if it `restarts`.
+fn apply_twice(machine: &mut Machine, index: u64, batch: &Batch, restarts: bool) {
+    let mut replica =
+        if restarts { Machine::decode(&machine.encode()).unwrap() } else { machine.clone() };
+    assert_eq!(replica.hash(), machine.hash());
+    let [replies, expected] = [&mut replica, &mut *machine]
+        .map(|one| Vec::from_iter(one.apply_batch(index, batch).into_iter().map(plain)));
+    assert_eq!(replies, expected, "{batch:?}");
+    assert_eq!(replica.hash(), machine.hash(), "{batch:?}");
+    assert_eq!(machine.hash(), machine.recompute_hash(), "{batch:?}");
+    assert_eq!(machine.check_ledger(), Ok(()), "{batch:?}");
+}
+
+/// Checks what holds at every level. The model knows neither quotas nor the newest rules, and only helps to form
+/// the commands.
+fn run_without_model(history: &History, quota: Option<u64>) -> Machine {
+    let (mut machine, mut model) = (Machine::new(), Model::new());
+    if let Some(max) = quota {
+        machine.apply_batch(0, &batch(Tenure(0), Timestamp(0), vec![limit_bytes("q", "*", max)]));
+    }
+    let (mut index, mut minutes) = (0, 0);
+    for (number, entry) in history.entries.iter().enumerate() {
+        if number == history.upgrade {
+            index += 1;
+            let begin = batch(machine.tenure(), machine.stamp(), vec![Command::BeginProtocol19]);
+            apply_twice(&mut machine, index, &begin, true);
+            assert_eq!(machine.level(), ProtocolLevel::V19);
+        }
+        index += 1;
+        minutes += u64::from(entry.minutes);
+        let formed = form(entry, &model, minutes);
+        let mut adapted = formed.clone();
+        adapted.commands.iter_mut().for_each(|command| adapt(command, &model, &machine));
+        model.apply(index, &formed);
+        apply_twice(&mut machine, index, &adapted, entry.restart);
+        // From level 19 on, a quota trims no history whose limits were set.
+        if let Some(max) = quota.filter(|_| number < history.upgrade) {
+            let account = &machine.quota_accounts()[0];
+            assert!(account.history <= max.saturating_sub(account.held), "{account:?}");
+        }
+    }
+    let restarted = Machine::decode(&machine.encode()).unwrap();
+    assert_eq!(restarted.hash(), machine.hash());
+    assert_eq!(restarted.quota_accounts(), machine.quota_accounts());
+    machine
 }
 
 fn wordless(rejection: Rejection) -> Rejection {
@@ -393,14 +466,13 @@ proptest! {
 
     #[test]
     fn the_sums_of_a_quota_follow_every_command(
-        entries in prop_oneof![job_entries(), prop::collection::vec(entry(), 1..60)],
-        max in 0..5000u64,
+        history in history(), max in 0..5000u64,
     ) {
-        run_under_quota(&entries, max);
+        run_without_model(&history, Some(max));
     }
 
     #[test]
-    fn renumbered_proxies_keep_their_state(entries in prop::collection::vec(entry(), 1..30)) {
+    fn renumbered_proxies_keep_their_state(history in history()) {
         let state = |machine: &Machine| {
             let of = |proxy: &Proxy| {
                 let seeks = proxy.id().0 - proxy.first_id().0;
@@ -408,7 +480,7 @@ proptest! {
             };
             machine.all_proxies().map(of).collect::<Vec<_>>()
         };
-        let mut machine = run(&entries);
+        let mut machine = run_without_model(&history, None);
         let before = state(&machine);
         machine.renumber_proxies(ClusterId(7));
         prop_assert_eq!(state(&Machine::decode(&machine.encode()).unwrap()), before);
@@ -416,8 +488,8 @@ proptest! {
 
     #[test]
     fn events_given_up_leave_the_ledgers_whole(
-        entries in prop::collection::vec(entry(), 1..60), start in 0usize..20, nth in 1usize..7,
+        history in history(), start in 0usize..20, nth in 1usize..7,
     ) {
-        give_up(&mut run(&entries), start, nth);
+        give_up(&mut run_without_model(&history, None), start, nth);
     }
 }
