@@ -178,6 +178,11 @@ fn records_line(records: &RecordsReport) -> String {
     format!("records      {} in memory{on_disk}\n", output::count(records.in_memory))
 }
 
+/// The bytes that are pending, or wait for the first proxy. Both count towards `max_queue_bytes`.
+pub(super) fn queued_bytes(channel: &ChannelReport) -> u64 {
+    channel.pending_bytes.max(channel.waiting_for_proxy.map_or(0, |waiting| waiting.bytes))
+}
+
 fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String {
     let when_full = if channel.name.is_system() {
         "the oldest are discarded"
@@ -203,7 +208,7 @@ fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String 
         output::count(channel.retained),
         channel.first_retained,
         output::bytes(channel.retained_bytes),
-        output::bytes(channel.pending_bytes),
+        output::bytes(queued_bytes(channel)),
         output::bytes(channel.max_queue_bytes),
         output::count(channel.no_interest),
         history_text(channel),
