@@ -52,6 +52,24 @@ async fn the_first_proxy_gets_the_earlier_events_however_it_is_created() {
 }
 
 #[tokio::test]
+async fn a_later_proxy_is_told_of_the_events_that_the_first_did_not_select_and_can_get_them() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "pub default x --type b --count 10050 --quiet").await;
+    run(&cluster, "proxy create default pa --type a").await;
+    ledger(&cluster, "default", "pa", json!({"filtered": 10050})).await;
+    let create = async |name: &str, kind: &str| {
+        both(&cluster.run(&["proxy", "create", "default", name, "--type", kind]).await)
+    };
+    let said = create("pb", "b").await;
+    assert!(said.contains("--from all"), "{said}");
+    assert!(said.contains("`aqueduct proxy seek default pb --from seq:1`"), "{said}");
+    let said = create("pc", "c").await;
+    assert!(!said.contains("--from all"), "{said}");
+    run(&cluster, "proxy seek default pb --from seq:1").await;
+    ledger(&cluster, "default", "pb", json!({"pending": 10050})).await;
+}
+
+#[tokio::test]
 async fn status_names_a_channel_without_a_proxy_before_it_is_full_and_a_retention_ends_the_refusal()
 {
     let cluster = cluster(1, &[]).await;
@@ -62,6 +80,8 @@ async fn status_names_a_channel_without_a_proxy_before_it_is_full_and_a_retentio
         status.contains("channel 'default' has no proxy") && status.contains("10 %"),
         "{status}"
     );
+    let shown = both(&cluster.run(&["channel", "show", "default"]).await);
+    assert!(shown.contains("\npending ") && !shown.contains("pending      0 B"), "{shown}");
     run(&cluster, "pub default x --count 18 --quiet").await;
     fails(&cluster, "pub default x --timeout 1", 3, "retention=1d").await;
     run(&cluster, "qos set default retention=1d --yes").await;

@@ -155,6 +155,12 @@ pub const HISTORY_EVENTS: u64 = 10_000;
 pub const HISTORY_BYTES: u64 = 16 << 20;
 /// How long events wait for a channel's first proxy. After that they are only history.
 pub const FIRST_PROXY_WAIT_MS: u64 = 7 * 24 * 3_600_000;
+/// How many later events a history keeps for the sake of waiting events that the first proxies passed over.
+#[doc(hidden)]
+pub const PASSED_OVER_LATER_EVENTS: u64 = 1_000_000;
+/// The same in bytes.
+#[doc(hidden)]
+pub const PASSED_OVER_LATER_BYTES: u64 = 1 << 30;
 /// Default of the setting `event_records_max`. Beyond it, the records of the oldest events leave memory.
 #[doc(hidden)]
 pub const EVENT_RECORDS_MAX: u64 = 1_000_000;

@@ -1,10 +1,12 @@
 //! `proxy`: manages a channel's durable proxies, and lists and suspends its lanes.
 
+mod earlier;
 mod show;
 
 use aqueduct_client::unstable::QosEntry;
 use serde::Serialize;
 
+pub(super) use self::earlier::earlier_events_note;
 use self::show::show;
 use super::admins::change_types;
 use super::losses::{self, Review};
@@ -96,10 +98,14 @@ async fn create(common: &Common, flags: &ProxyCreate) -> Result<Exit, Failure> {
     };
     let admin_client = connect::admin(common)?;
     losses::warn(&start_warnings(&admin_client, &flags.of.channel, spec.start, Some(&spec)).await);
+    let note = earlier_events_note(&admin_client, &flags.of.channel, &spec).await;
     if let Some(url) = &flags.webhook.webhook {
-        return webhook::create(common, &flags.of.channel, spec, url, &flags.webhook).await;
+        let exit = webhook::create(common, &flags.of.channel, spec, url, &flags.webhook).await?;
+        note.iter().for_each(|note| eprintln!("{note}"));
+        return Ok(exit);
     }
     let report = admin_client.create_proxy(&flags.of.channel, &spec).await?;
+    note.iter().for_each(|note| eprintln!("{note}"));
     // The proxy exists now, so a failed lookup must not fail the command.
     let filters = admin_client.proxy_filters(&flags.of.channel, &spec.name).await.ok();
     let added = filters.map(|filters| proxy_fields(&filters.value, &spec.name));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::args::{Common, Subscribe};
 use crate::client::SubscribeOptions;
 use crate::commands::losses;
-use crate::commands::proxies::state;
+use crate::commands::proxies::{earlier_events_note, state};
 use crate::server::event_times::now_ms;
 use crate::server::reports::{find_damage, next_of_proxy, start_warnings, unreadable_event};
 use crate::support::connect::Admin;
@@ -101,6 +101,7 @@ impl NewConsumerNote {
             let spec =
                 ProxySpec { name: name.clone(), start, admin: group, qos: qos.to_spec(), types };
             losses::warn(&start_warnings(&admin, channel, start, Some(&spec)).await);
+            earlier_events_note(&admin, channel, &spec).await.into_iter().for_each(say);
         }
         let is_first = answer.value.proxies.iter().all(|proxy| proxy.name.is_own());
         let may_get_earlier = is_first && !answer.value.best_effort && answer.value.retained > 0;

@@ -172,9 +172,7 @@ impl Machine {
         host.slots.wait(unsettled, !self.level.follows(OldRule::ReplaysTakeRoom));
         host.proxies.insert(proxy.name().clone(), id);
         host.redefine_proxy(id);
-        if !self.is_redefining && host.has_got_first_proxy() {
-            host.end_unclaimed(self.stamp);
-        }
+        let ends_wait = !self.is_redefining && host.has_got_first_proxy();
         self.touched.insert(channel);
         let revision = proxy.revision();
         self.proxies.insert(id, Arc::new(proxy));
@@ -182,7 +180,21 @@ impl Machine {
         if let Some(proxy) = self.proxies.get_mut(&id) {
             Arc::make_mut(proxy).begin_filter_revision();
         }
+        if ends_wait {
+            self.end_first_proxy_wait(channel);
+        }
         Ok(Reply::ProxyReady { proxy: id, revision, start_seq, created: true })
+    }
+
+    /// Ends the wait of a channel's events, because it has got its first proxies.
+    pub(super) fn end_first_proxy_wait(&mut self, id: ChannelId) {
+        let Some(channel) = self.channel(id) else { return };
+        let is_claimed = self.proxies(id).any(|proxy| channel.is_all_claimed_by(proxy, self.stamp));
+        let Some(channel) = self.channels.get_mut(&id).map(Arc::make_mut) else { return };
+        if !is_claimed {
+            channel.pass_over_unclaimed();
+        }
+        channel.end_unclaimed(self.stamp);
     }
 
     pub(in crate::machine) fn delete_proxy(&mut self, id: ProxyId) -> Answer {

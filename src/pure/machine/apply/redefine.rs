@@ -1,7 +1,5 @@
 //! Changes several definitions in one step.
 
-use std::sync::Arc;
-
 use super::step::{Answer, LogPosition};
 use crate::machine::{Channel, Command, Machine, ProtocolLevel, Reply};
 use crate::types::limits::ATOMIC_CHANGES_MAX;
@@ -48,9 +46,7 @@ impl Machine {
         self.is_redefining = false;
         let claimed = self.channels().filter(|channel| channel.has_got_first_proxy());
         for id in Vec::from_iter(claimed.map(Channel::id)) {
-            if let Some(channel) = self.channels.get_mut(&id) {
-                Arc::make_mut(channel).end_unclaimed(self.stamp);
-            }
+            self.end_first_proxy_wait(id);
             self.count_bytes(id);
         }
     }

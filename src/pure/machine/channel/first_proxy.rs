@@ -32,10 +32,12 @@ impl Channel {
 
     /// Whether its new events wait for a first proxy, whatever the limits of the history are.
     pub fn holds_unclaimed(&self) -> bool {
-        self.slots.unclaimed_from().is_some()
-            && self.is_ordinary()
-            && !self.sets_history_limit()
-            && !self.keeps_last()
+        self.slots.unclaimed_from().is_some() && self.would_hold_unclaimed()
+    }
+
+    /// Whether none of its settings says what it keeps.
+    pub(super) fn would_hold_unclaimed(&self) -> bool {
+        self.is_ordinary() && !self.sets_history_limit() && !self.keeps_last()
     }
 
     /// The events that it holds for its first proxy.
@@ -60,7 +62,7 @@ impl Channel {
     }
 
     /// The first sequence after those that earlier clusters have accepted; 0 if there are none.
-    fn first_own_seq(&self) -> Seq {
+    pub(super) fn first_own_seq(&self) -> Seq {
         self.predecessors().last().map_or(0, |(last, _)| last.saturating_add(1))
     }
 

@@ -15,6 +15,7 @@ pub mod offered;
 pub mod page;
 pub mod pages;
 mod paging;
+pub mod passed_over;
 pub mod provenance;
 mod redefined;
 mod runs;
@@ -630,7 +631,10 @@ impl Channel {
     /// Forgets history beyond its limits, after something changed.
     pub(super) fn trim(&mut self, now: Timestamp) {
         self.expire_unclaimed(now);
-        self.slots.trim(&self.admission.history, self.held_from(), now);
+        if self.has_expired_passed_over(now) {
+            self.slots.passed_over = None;
+        }
+        self.slots.trim(&self.admission.history, self.untrimmed_from(), now);
     }
 
     /// Forgets old history, last events and dedup keys, which no publish has displaced.
@@ -649,6 +653,7 @@ impl Channel {
     pub fn has_old_history(&self, now: Timestamp) -> bool {
         self.slots.has_old(&self.admission.history, now)
             || self.has_expired_unclaimed(now)
+            || self.has_expired_passed_over(now)
             || self.dedup.needs_sweep(self.dedup_retention(), now)
             || self.expired_last(now).is_some()
     }

@@ -72,7 +72,7 @@ impl Channel {
     /// The sealed page before which the history's own limits have had to stop.
     pub(crate) fn overdue_page(&self, now: Timestamp) -> Option<&Page> {
         self.slots
-            .overdue_page(&self.admission.history, self.held_from(), now)
+            .overdue_page(&self.admission.history, self.untrimmed_from(), now)
             .map(|sealed| &sealed.page)
     }
 

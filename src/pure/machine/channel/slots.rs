@@ -29,6 +29,7 @@ use super::chunk::{Chunk, Thin};
 use super::live::LiveRun;
 use super::offered::Offered;
 use super::pages::{PageParts, Pages};
+use super::passed_over::PassedOver;
 use super::provenance::ProvenanceTable;
 use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally, TypeLimit};
 use super::subjects::table::SubjectTable;
@@ -78,6 +79,9 @@ pub(crate) struct Slots {
     /// Serialized in a separate snapshot section.
     #[serde(skip)]
     unclaimed: Option<Unclaimed>,
+    /// Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub passed_over: Option<PassedOver>,
     // What follows is derived from the above, the dead letters and the proxies: see `resum` and `wait`.
     /// Dead letters, or the last events of subjects; retained until `let_go`.
     #[serde(skip)]
@@ -169,6 +173,7 @@ impl Slots {
             pages: Pages::default(),
             lost: SeqRanges::new(),
             unclaimed: None,
+            passed_over: None,
             kept: SeqSet::default(),
             only_kept_bytes: 0,
             first_retained: 1,
@@ -234,6 +239,9 @@ impl Slots {
     pub fn hash(&self) -> u64 {
         let term = |from| state_hash::of_words(HashKind::Unclaimed, [self.channel.0, from]);
         let sum = self.sum.value().wrapping_add(self.unclaimed_from().map_or(0, term));
+        let sum = sum.wrapping_add(self.passed_over.map_or(0, |PassedOver { last, bytes }| {
+            state_hash::of_words(HashKind::PassedOver, [self.channel.0, last, bytes])
+        }));
         sum.wrapping_add(self.pages.hash()).wrapping_add(self.hash_of_lost())
     }
 

@@ -100,8 +100,10 @@ impl Comparison<'_> {
             trimmed = trimmed.min(old.retained().events.saturating_sub(new.retained().events));
         }
         let (was, is) = (old.admission().history, new.admission().history);
-        let is_lowered =
-            is.events < was.events || is.bytes < was.bytes || is_stricter(was.age_ms, is.age_ms);
+        let is_lowered = is.events < was.events
+            || is.bytes < was.bytes
+            || is_stricter(was.age_ms, is.age_ms)
+            || (old.keeps_passed_over() && !new.keeps_passed_over());
         // How much of a sealed page is due is known only once it is loaded.
         let overdue = new.overdue_page(self.after.stamp);
         let overdue = overdue.filter(|_| is_lowered || (has_stopped_holding && !are_claimed));

@@ -17,6 +17,7 @@ use super::sections::{
 use super::spent_jobs::SpentSection;
 use super::subjects::{OrderSection, SubjectSection};
 use super::{SnapshotError, put, rates, take};
+use crate::machine::channel::passed_over::PassedOver;
 use crate::machine::{Channel, Machine, ProtocolLevel};
 use crate::types::ChannelId;
 
@@ -344,5 +345,22 @@ pub(super) const SECTIONS: &[Section] = &[
         is_needed: SpentSection::is_needed,
         write: |machine, out| put(out, &SpentSection::of(machine)),
         read: |machine, rest| take(rest).map(|read: SpentSection| read.restore(machine)),
+    },
+    // The events that the first proxies of a channel passed over.
+    Section {
+        version: 44,
+        is_needed: |machine| machine.channels().any(Channel::keeps_passed_over),
+        write: |machine, out| {
+            let passed = |channel: &Channel| Some((channel.id(), channel.slots.passed_over?));
+            put(out, &Vec::from_iter(machine.channels().filter_map(passed)));
+        },
+        read: |machine, rest| {
+            for (id, passed) in take::<Vec<(ChannelId, PassedOver)>>(rest)? {
+                if let Some(channel) = machine.channels.get_mut(&id) {
+                    Arc::make_mut(channel).slots.passed_over = Some(passed);
+                }
+            }
+            Ok(())
+        },
     },
 ];

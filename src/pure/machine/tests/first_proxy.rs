@@ -7,7 +7,9 @@ use super::pages::{Records, seal};
 use super::quotas::limit_bytes;
 use super::subjects::{CHANNEL, channel, configure, event, publish, sweep_at};
 use crate::machine::{Command, Machine, Redefinition, Reply, Tally, Target, Trial};
-use crate::types::limits::{FIRST_PROXY_WAIT_MS, HISTORY_BYTES, HISTORY_EVENTS};
+use crate::types::limits::{
+    FIRST_PROXY_WAIT_MS, HISTORY_BYTES, HISTORY_EVENTS, PASSED_OVER_LATER_EVENTS,
+};
 use crate::types::{
     ClusterId, Code, Direction, Name, Qos, QosKey, Rejection, Seq, Start, Subscription, Timestamp,
 };
@@ -77,7 +79,79 @@ fn a_given_start_is_obeyed_and_ends_the_wait() {
     let mut world = world_with(&[]);
     world.publish(MANY as usize);
     assert_eq!(start_of(&mut world, named("a", Start::New)), MANY + 1);
-    assert_eq!(channel(&world).retained().events, HISTORY_EVENTS);
+    assert_eq!(channel(&world).unclaimed(), Tally::default());
+}
+
+/// A channel whose first proxy has passed over more events than the default history has.
+fn passed_over() -> World {
+    let mut world = world_with(&[]);
+    world.publish(MANY as usize);
+    start_of(&mut world, named("a", Start::New));
+    world
+}
+
+#[test]
+fn events_that_the_first_proxies_may_not_take_stay_for_their_seven_days() {
+    let selecting = |types| {
+        let (name, start, qos) = (Name::new("a").unwrap(), Start::UNSET, Qos::default());
+        Command::CreateProxy { channel: CHANNEL, name, start, admin: None, qos, types }
+    };
+    let mut of_a_type = Subscription::default();
+    of_a_type.change(&["mail".parse().unwrap()], &[]);
+    for first in [
+        named("a", Start::New),
+        selecting(of_a_type),
+        selecting(Subscription::default().with_filter(Some("n = 1"))),
+        Command::Redefine(Redefinition(vec![named("a", Start::New)])),
+    ] {
+        let mut world = world_with(&[]);
+        world.publish(MANY as usize);
+        world.apply(first.clone()).unwrap();
+        restart(&mut world);
+        sweep_at(&mut world, FIRST_PROXY_WAIT_MS - 1);
+        world.publish(5);
+        assert_eq!(channel(&world).history_start(), 1, "{first:?}");
+        assert_eq!(start_of(&mut world, named("b", Start::All)), 1);
+        assert!(channel(&world).has_old_history(Timestamp(0).plus_millis(FIRST_PROXY_WAIT_MS)));
+        sweep_at(&mut world, FIRST_PROXY_WAIT_MS);
+        assert_eq!(channel(&world).history_start(), 56, "{first:?}");
+        assert!(!channel(&world).keeps_passed_over());
+    }
+}
+
+#[test]
+fn events_that_were_passed_over_refuse_no_publish() {
+    let mut world = passed_over();
+    configure(&mut world, &[(QosKey::MAX_QUEUE_LENGTH, 1)]);
+    assert_eq!(refusal(&mut world), None);
+    assert!(channel(&world).retains(1));
+    remove_proxies(&mut world);
+    world.apply(limit_bytes("q", "c", 100)).unwrap();
+    assert_eq!(refusal(&mut world), None);
+    assert!(!channel(&world).retains(1));
+}
+
+#[test]
+fn a_chosen_limit_ends_the_stay_of_events_that_were_passed_over_and_the_forecast_says_so() {
+    let mut world = passed_over();
+    let settings = vec![(QosKey::HISTORY_EVENTS, Some(MANY as i64 - 7))];
+    let change = Command::ChangeQos { target: Target::Channel(CHANNEL), settings };
+    let mut trial = Trial::new(world.machine.clone(), None, Timestamp(0));
+    trial.apply(0, &change).unwrap();
+    assert_eq!(trial.finish().forecast.losses[0].events, Some(7));
+    world.apply(change).unwrap();
+    assert_eq!(channel(&world).history_start(), 8);
+}
+
+#[test]
+fn a_history_grows_only_so_far_for_events_that_were_passed_over() {
+    let mut world = passed_over();
+    for _ in 0..PASSED_OVER_LATER_EVENTS / HISTORY_EVENTS {
+        world.publish(HISTORY_EVENTS as usize);
+    }
+    assert_eq!(channel(&world).history_start(), 1);
+    world.publish(1);
+    assert_eq!(channel(&world).next_seq() - channel(&world).history_start(), HISTORY_EVENTS);
 }
 
 #[test]
@@ -260,7 +334,7 @@ fn a_forecast_names_only_the_waiting_events_that_a_change_deletes() {
     let settings = vec![(QosKey::HISTORY_EVENTS, Some(MANY as i64 - 7))];
     for (change, lost) in [
         (named("a", Start::UNSET), None),
-        (named("a", Start::New), Some(50)),
+        (named("a", Start::New), None),
         (Command::ChangeQos { target: Target::Channel(CHANNEL), settings }, Some(7)),
     ] {
         let mut trial = Trial::new(world.machine.clone(), None, Timestamp(0));

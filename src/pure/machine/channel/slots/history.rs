@@ -64,7 +64,7 @@ impl Slots {
 
     /// The first event from `from` on that is younger than `age_ms`. Events are accepted in the order of time. In
     /// a sealed page with old and young events, only the first is known to be old.
-    pub(super) fn first_younger(&self, from: Seq, age_ms: u64, now: Timestamp) -> Seq {
+    pub fn first_younger(&self, from: Seq, age_ms: u64, now: Timestamp) -> Seq {
         let young = |accepted: Timestamp| accepted.plus_millis(age_ms) > now;
         let (start, offset) = place(from);
         let first = self.parts_from(from).find_map(|part| match part {
