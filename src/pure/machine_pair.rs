@@ -270,6 +270,11 @@ impl StateView for MachinePair<'_> {
         self.channel(channel).is_some_and(Channel::is_ordinary)
     }
 
+    fn lacks_type(&self, proxy: ProxyId) -> bool {
+        let machine = self.of_proxy(proxy);
+        machine.proxy(proxy).is_some_and(|proxy| machine.unproven_pattern(proxy).is_some())
+    }
+
     fn chooses_on_filter_error(&self, proxy: ProxyId) -> bool {
         self.of_proxy(proxy).proxy(proxy).is_some_and(|proxy| {
             let channel = self.channel(proxy.channel());

@@ -198,6 +198,9 @@ pub struct ProxyActivity {
     /// Whether its filter needs a name that none of the many events that it has judged has had.
     #[serde(default)]
     pub filter_lacks_name: bool,
+    /// Whether it has only filtered events out, and waits for a type that is spelled nearly like one of theirs.
+    #[serde(default)]
+    pub lacks_type: bool,
     /// Whether it has discarded events for which its filter failed, because its channel has no dead letters.
     #[serde(default)]
     pub filter_discards: bool,

@@ -173,10 +173,15 @@ fn troubled_proxies(report: &StatusReport) -> String {
             format!("proxy '{proxy}' of channel '{channel}' is {}", activity.condition.as_str());
         if activity.filter_lacks_name {
             message.push_str(": its filter does not find a name that it reads");
+        } else if activity.lacks_type {
+            message.push_str(": one of its types may be mistyped");
         } else if activity.filter_discards {
             message.push_str(": it discards events for which its filter fails");
         }
-        let hint = format!("{} says why", advice!(explain_proxy, channel, proxy));
+        let mut hint = format!("{} says why", advice!(explain_proxy, channel, proxy));
+        if activity.filter_lacks_name || activity.lacks_type {
+            hint.push_str(", and names the `proxy seek` that gets the filtered events back");
+        }
         text += &warning(&message, &hint);
     }
     let omitted = report.troubled_proxy_count.saturating_sub(report.troubled_proxies.len() as u64);

@@ -120,6 +120,11 @@ pub trait StateView {
         true
     }
 
+    /// Whether the proxy has only filtered events out, and one of its patterns is probably mistyped.
+    fn lacks_type(&self, _proxy: ProxyId) -> bool {
+        false
+    }
+
     /// Whether somebody has set `on_filter_error` for this proxy, at any level.
     fn chooses_on_filter_error(&self, _proxy: ProxyId) -> bool {
         false

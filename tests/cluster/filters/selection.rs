@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::steps::{fails, ledger, order, orders, publish, receive_all, region, run, those, words};
+use super::steps::{
+    fails, ledger, order, orders, publish, receive_all, region, run, those, until, words,
+};
 use crate::support::{both, cluster, finish, seqs};
 
 #[tokio::test]
@@ -139,4 +141,15 @@ async fn a_mistyped_type_is_reported_until_its_proxy_has_worked_on_an_event() {
     let create = ["proxy", "create", "default", "typo", "--type", "order.plcaed", "--from", "all"];
     let said = both(&cluster.run(&create).await);
     assert!(said.contains("type 'order.plcaed', but some have 'order.placed'"), "{said}");
+
+    ledger(&cluster, "default", "rare", json!({"filtered": 1})).await;
+    let typo = json!({"proxy": "typo", "condition": "failing", "lacks_type": true});
+    until(&cluster, "status", json!({"troubled_proxies": [typo], "troubled_proxy_count": 1})).await;
+    let text = both(&cluster.run(&["explain", "default", "--proxy", "typo"]).await);
+    assert!(text.contains("'order.plcaed'") && text.contains("seek default typo"), "{text}");
+
+    run(&cluster, "proxy subscribe default typo other").await;
+    run(&cluster, "pub default x --type other").await;
+    assert_eq!(receive_all(&cluster, "default", "typo").await, [2].into());
+    until(&cluster, "status", json!({"troubled_proxy_count": 0})).await;
 }

@@ -120,6 +120,7 @@ impl Facts {
             || all_failed
             || self.most_failures >= REPEATED_FAILURES
             || self.activity.filter_lacks_name
+            || self.activity.lacks_type
             || self.activity.filter_discards
             || spent > 0
         {
@@ -190,6 +191,7 @@ impl Dispatcher {
         facts.activity.longest_running_ms = now.millis_since(earliest);
         facts.activity.filter_lacks_name = self.lacking_name(view, proxy).is_some();
         facts.activity.filter_discards = self.filter_discards(view, proxy);
+        facts.activity.lacks_type = view.lacks_type(proxy);
         facts.activity.condition = facts.condition();
         Some(facts.activity)
     }

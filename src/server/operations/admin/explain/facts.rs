@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::core::machine::{Calendar, Channel, LetterNote, Machine, Proxy, RecordedOutcome, Slot};
+use crate::core::machine::{
+    Calendar, Channel, LetterNote, Machine, MistypedPattern, Proxy, RecordedOutcome, Slot,
+};
 use crate::types::{
     Interest, Name, OnFilterError, Outcome, ProxyId, ProxyQos, QosKey, Seq, Timestamp,
 };
@@ -79,6 +81,7 @@ pub(super) struct ProxyFacts {
     pub interest: Interest,
     pub on_error: OnFilterError,
     pub keeps_unknown: bool,
+    pub mistyped: Option<MistypedPattern>,
     pub service: ProxyQos,
     pub start_seq: Seq,
     /// The oldest pending event, and when it was accepted.
@@ -123,6 +126,7 @@ impl ProxyFacts {
                 interest: machine.interest(proxy),
                 on_error: proxy.on_filter_error(),
                 keeps_unknown: proxy.keeps_unknown(),
+                mistyped: machine.unproven_pattern(proxy),
                 service: *proxy.service(),
                 start_seq: proxy.start_seq(),
                 oldest: oldest.and_then(|seq| Some((seq, channel.accepted_since(seq)?))),

@@ -4,6 +4,7 @@ use super::facts::ChannelFacts;
 use super::pending::LETTERS_FULL;
 use super::{Case, add_error, count, duration, time};
 use crate::core::dispatch::{EventState as Pending, Explanation, Wait};
+use crate::core::machine::is_of_bridge;
 use crate::types::{ProxyCondition, Seq, advice};
 use crate::wire::admin::{EventState, ProxyExplanation};
 
@@ -54,10 +55,16 @@ impl Case<'_> {
                     duration(activity.longest_running_ms)
                 )
             }
+            ProxyCondition::Failing if activity.lacks_type => {
+                let typos = self.proxy.mistyped.iter();
+                let typo = String::from_iter(typos.map(|typo| format!(": {typo}")));
+                format!("One of its types may be mistyped{typo}. Correct it. {}", self.way_back())
+            }
             ProxyCondition::Failing => match &live.lacking_name {
                 Some(name) => format!(
                     "Its filter reads {name}, which none of the events that it has judged has had. \
-                     Correct the name, or test it with EXISTS if it is optional. "
+                     Correct the name, or test it with EXISTS if it is optional. {}",
+                    self.way_back()
                 ),
                 None if activity.filter_discards => {
                     "It discards events for which its filter fails, because this channel has no dead \
@@ -82,13 +89,26 @@ impl Case<'_> {
         }
     }
 
+    /// A sentence on how a corrected proxy gets the events that it has filtered out, before a space. A bridge
+    /// cannot seek.
+    fn way_back(&self) -> String {
+        let (channel, proxy) = (&self.channel.name, &self.proxy.name);
+        if is_of_bridge(proxy) {
+            return String::new();
+        }
+        let seek = advice!(proxy_seek, channel, proxy, self.proxy.start_seq);
+        format!("Then get the retained events again with {seek}. ")
+    }
+
     fn idle(&self, live: &Explanation) -> ProxyExplanation {
         let consumers = match live.consumers.len() {
             0 => "no consumer".into(),
             attached => count(attached as u64, "consumer"),
         };
         let is_failing = live.activity.condition == ProxyCondition::Failing;
-        let blames_filter = live.lacking_name.is_some() || live.activity.filter_discards;
+        let blames_filter = live.lacking_name.is_some()
+            || live.activity.filter_discards
+            || live.activity.lacks_type;
         let reason = if is_failing && !blames_filter {
             let (channel, proxy) = (&self.channel.name, &self.proxy.name);
             format!("No event is pending: see {}.", advice!(dead_ls_of, channel, proxy))

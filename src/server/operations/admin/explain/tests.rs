@@ -72,6 +72,7 @@ impl Facts {
             interest: Interest::default(),
             on_error: OnFilterError::Skip,
             keeps_unknown: true,
+            mistyped: None,
             service: ProxyQos::default(),
             start_seq: 1,
             oldest: Some((SEQ, at(40))),

@@ -26,6 +26,7 @@ export function proxyTrouble(activity = {}) {
       return { tone: "bad", text: `a job has run for ${duration(longest_running_ms)}` };
     case "failing":
       if (activity.filter_lacks_name) return { tone: "bad", text: "its filter does not find a name that it reads" };
+      if (activity.lacks_type) return { tone: "bad", text: "one of its types may be mistyped" };
       if (activity.filter_discards) return { tone: "bad", text: "it discards events for which its filter fails" };
       if (activity.spent > 0) return { tone: "bad", text: "failed jobs wait for room: replay or drop dead letters" };
       return { tone: "bad", text: plural(failed_attempts, "failed attempt") };
