@@ -134,7 +134,11 @@ impl Machine {
     /// The pending event for which a schedule would skip a time now, and a proxy that has it pending.
     pub fn overlap(&self, channel: &Channel, schedule: &Schedule) -> Option<(Seq, &Proxy)> {
         self.own_overlap(channel, schedule).or_else(|| {
-            let seq = channel.pending_of_subject(&schedule.definition.template, &self.proxies)?;
+            let seq = channel.pending_of_subject(
+                &schedule.definition.template,
+                &self.proxies,
+                self.stamp,
+            )?;
             Some((seq, self.proxies(channel.id()).find(|proxy| self.is_pending(proxy.id(), seq))?))
         })
     }

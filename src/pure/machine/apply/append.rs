@@ -43,8 +43,9 @@ impl Machine {
                 |id| self.proxies.get(id).is_some_and(|proxy| proxy.channel() == publish.channel);
             let is_acked =
                 |seq| acks.iter().any(|(proxy, acked, _)| *acked == seq && is_here(proxy));
-            let pending =
-                || channel.pending_of_subject(&event, &self.proxies).filter(|seq| !is_acked(*seq));
+            let pending = || {
+                channel.pending_of_subject(&event, &self.proxies, now).filter(|seq| !is_acked(*seq))
+            };
             if let Some(seq) = seen.or_else(pending) {
                 placements.push(Placement::new(seq, true));
                 continue;

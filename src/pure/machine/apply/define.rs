@@ -168,8 +168,14 @@ impl Machine {
                 proxy.settled.settle(SeqRange { first, ..run }, Outcome::Skipped);
             }
         }
-        let unsettled = proxy.settled.unsettled(start_seq, host.next_seq() - 1);
-        host.slots.wait(unsettled, !self.level.follows(OldRule::ReplaysTakeRoom));
+        // The events that the channel holds for its first proxy are no replay: they took room, and still do.
+        let (held_from, last) = (host.held_from().min(host.next_seq()), host.next_seq() - 1);
+        let replayed = proxy.settled.unsettled(start_seq, held_from.saturating_sub(1));
+        host.slots.wait(replayed, !self.level.follows(OldRule::ReplaysTakeRoom));
+        if held_from <= last {
+            host.slots.wait(proxy.settled.unsettled(start_seq.max(held_from), last), false);
+            host.slots.count_queued_in_pages(held_from);
+        }
         host.proxies.insert(proxy.name().clone(), id);
         host.redefine_proxy(id);
         let ends_wait = !self.is_redefining && host.has_got_first_proxy();

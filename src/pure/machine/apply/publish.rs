@@ -117,7 +117,7 @@ fn accept_once<'a>(
         }
         let seen = match if crossed { Ok(Some(0)) } else { channel.check_event(event, offset, now) }
         {
-            Ok(seen) => seen.or_else(|| channel.pending_of_subject(event, proxies)),
+            Ok(seen) => seen.or_else(|| channel.pending_of_subject(event, proxies, now)),
             Err(refusal) => {
                 // This tells the client that only this event is concerned.
                 answer.refused =

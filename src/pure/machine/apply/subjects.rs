@@ -66,12 +66,21 @@ impl Machine {
         }))
     }
 
-    /// Cancels the pending events of a subject, which may be in flight. Returns the last of them.
+    /// Cancels the pending events of a subject, which may be in flight, and those that wait for a first proxy.
+    /// Returns the last of them.
     fn cancel_due(&mut self, id: ChannelId, subject: SubjectKey) -> Option<Seq> {
         let mut events: Vec<Seq> = self.pending_events(id, subject).collect();
         let channel = Arc::make_mut(self.channels.get_mut(&id)?);
+        events.extend(
+            channel.slots.subjects.events(subject).filter(|seq| channel.is_unclaimed(*seq)),
+        );
+        events.sort_unstable();
+        events.dedup();
         events.retain(|seq| !channel.is_cancelled(*seq));
         events.iter().for_each(|seq| channel.slots.subjects.cancel(*seq));
+        // No proxy will skip these, which is what frees the ids of the others.
+        let unclaimed = Vec::from_iter(events.iter().filter(|seq| channel.is_unclaimed(**seq)));
+        channel.free_ids(unclaimed.into_iter().map(|seq| SeqRange::one(*seq)));
         let proxies: Vec<ProxyId> = self.proxies(id).map(Proxy::id).collect();
         for proxy in proxies {
             events.iter().for_each(|seq| self.make_obsolete(proxy, *seq));

@@ -2,7 +2,8 @@
 //!
 //! Events that are accepted while a channel has no proxy are *unclaimed*, and the next proxy that names no start
 //! begins with them. Unless somebody has chosen what the channel keeps, it *holds* them: they are not trimmed, and
-//! count towards the queue limits. Both end after [`limits::FIRST_PROXY_WAIT_MS`].
+//! count towards the queue limits. Both end after [`limits::FIRST_PROXY_WAIT_MS`]. An event that has expired is held
+//! only as long as an earlier one is.
 //!
 //! No proxy can come while events lie in a backup. So the wait of those that a restored or recovered cluster has
 //! taken over begins again with the first event that this cluster accepts in their channel.
@@ -48,6 +49,11 @@ impl Channel {
     /// The sequence from which nothing may leave the history.
     pub fn held_from(&self) -> Seq {
         self.slots.first_unclaimed().filter(|_| self.holds_unclaimed()).unwrap_or(Seq::MAX)
+    }
+
+    /// Whether a first proxy would begin with this retained event, if it came now and in time.
+    pub(in crate::machine) fn is_unclaimed(&self, seq: Seq) -> bool {
+        self.slots.first_unclaimed().is_some_and(|first| first <= seq)
     }
 
     /// Where a proxy begins that names no start.

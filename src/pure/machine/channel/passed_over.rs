@@ -1,5 +1,5 @@
-//! The events that waited for a first proxy, and that the first proxies may not take: those begin later, or select
-//! only some.
+//! The events that waited for a first proxy, and that the first proxies may not take: those begin later, select
+//! only some, or have limits that drop events.
 //!
 //! If the default history has no room for them, its limits rest until the last of them has waited for
 //! [`limits::FIRST_PROXY_WAIT_MS`]. A history has no gaps, so all later events stay as long, up to a bound. They are
@@ -28,7 +28,10 @@ impl Channel {
 
     /// Whether a proxy gets all the events that wait for the first one.
     pub(in crate::machine) fn is_all_claimed_by(&self, proxy: &Proxy, now: Timestamp) -> bool {
-        proxy.selection.interest.is_whole() && proxy.start_seq() <= self.default_start(now)
+        let service = proxy.service();
+        proxy.selection.interest.is_whole()
+            && (service.max_events, service.timeout_ms) == (0, 0)
+            && proxy.start_seq() <= self.default_start(now)
     }
 
     /// Keeps the events that wait for the first proxy beyond that wait, if the history has no room for them.

@@ -121,6 +121,11 @@ impl QueueLimit {
 }
 
 impl Slot {
+    /// Whether its stop time or its timeout has passed.
+    pub(super) fn has_stopped(&self, now: Timestamp) -> bool {
+        self.mark.stop > Timestamp(0) && self.mark.stop <= now
+    }
+
     /// This event as an arrival in another channel, with new attributes.
     pub(crate) fn arrival<'a>(&self, mark: DeliveryAttributes, kind: TypeRef<'a>) -> Arrival<'a> {
         Arrival { size: self.size, mark, kind, order_key: self.order_key }

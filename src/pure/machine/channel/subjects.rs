@@ -158,6 +158,7 @@ impl Channel {
         &self,
         event: &[u8],
         proxies: &Proxies,
+        now: Timestamp,
     ) -> Option<Seq> {
         if !self.keeps_first() {
             return None;
@@ -166,7 +167,8 @@ impl Channel {
         let slot = self.slot(seq).filter(|_| !self.is_cancelled(seq))?;
         if slot.waiting == 0 {
             // Without a proxy, it waits for the first one.
-            return Some(seq).filter(|_| seq >= self.held_from() && !slot.is_erased());
+            let will_run = seq >= self.held_from() && !slot.is_erased() && !slot.has_stopped(now);
+            return will_run.then_some(seq);
         }
         let kind = self.type_of(&slot);
         // What a proxy with a filter has settled, it may never have selected. A bridge only forwards events.
@@ -262,7 +264,8 @@ impl Channel {
                 self.note_superseded(earlier, seq);
             }
             // With `keep_latest` a settled event is recorded too, because a seek can make it pending.
-            if records_order && (is_pending || self.keeps_latest()) && !self.is_cancelled(earlier) {
+            let may_run = is_pending || (self.is_unclaimed(earlier) && !self.keeps_last());
+            if records_order && (may_run || self.keeps_latest()) && !self.is_cancelled(earlier) {
                 self.slots.subjects.order.insert(earlier, Record::Earlier(subject));
             }
             if self.slots.subjects.remove(earlier).is_some_and(|entry| entry.is_kept) {

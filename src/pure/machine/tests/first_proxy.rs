@@ -5,13 +5,14 @@ use proptest::prelude::*;
 use super::filters::{PROXY, World, define_bridge};
 use super::pages::{Records, seal};
 use super::quotas::limit_bytes;
-use super::subjects::{CHANNEL, channel, configure, event, publish, sweep_at};
+use super::subjects::{CHANNEL, cancel_pending, channel, configure, event, publish, sweep_at};
 use crate::machine::{Command, Machine, Redefinition, Reply, Tally, Target, Trial};
 use crate::types::limits::{
     FIRST_PROXY_WAIT_MS, HISTORY_BYTES, HISTORY_EVENTS, PASSED_OVER_LATER_EVENTS,
 };
 use crate::types::{
-    ClusterId, Code, Direction, Name, Qos, QosKey, Rejection, Seq, Start, Subscription, Timestamp,
+    ClusterId, Code, Direction, Event, Name, Qos, QosKey, Rejection, Seq, Start, Subscription,
+    Timestamp,
 };
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -96,11 +97,16 @@ fn events_that_the_first_proxies_may_not_take_stay_for_their_seven_days() {
         let (name, start, qos) = (Name::new("a").unwrap(), Start::UNSET, Qos::default());
         Command::CreateProxy { channel: CHANNEL, name, start, admin: None, qos, types }
     };
+    let mut limited = named("a", Start::UNSET);
+    if let Command::CreateProxy { qos, .. } = &mut limited {
+        qos.apply(&[(QosKey::MAX_EVENTS_PER_CONSUMER, Some(10))]);
+    }
     let mut of_a_type = Subscription::default();
     of_a_type.change(&["mail".parse().unwrap()], &[]);
     for first in [
         named("a", Start::New),
         selecting(of_a_type),
+        limited,
         selecting(Subscription::default().with_filter(Some("n = 1"))),
         Command::Redefine(Redefinition(vec![named("a", Start::New)])),
     ] {
@@ -201,9 +207,14 @@ fn after_the_last_proxy_only_later_events_wait() {
 }
 
 #[test]
-fn a_full_channel_refuses_until_it_gets_a_proxy_or_a_retention_or_a_week_has_passed() {
+fn a_full_channel_refuses_until_a_proxy_settles_or_it_gets_a_retention_or_a_week_has_passed() {
     let ways_out: [fn(&mut World); 3] = [
-        |world| assert_eq!(start_of(world, named("a", Start::UNSET)), 1),
+        |world| {
+            assert_eq!(start_of(world, named("a", Start::UNSET)), 1);
+            assert!(refusal(world).is_some(), "the events are its backlog");
+            let proxy = channel(world).proxy(&Name::new("a").unwrap()).unwrap();
+            world.apply(Command::Purge { proxy, sequences: (1..=100_u64).collect() }).unwrap();
+        },
         |world| configure(world, &[(QosKey::RETENTION, DAY_MS as i64)]),
         |world| {
             let end = Timestamp(0).plus_millis(FIRST_PROXY_WAIT_MS);
@@ -225,6 +236,56 @@ fn a_full_channel_refuses_until_it_gets_a_proxy_or_a_retention_or_a_week_has_pas
             assert_eq!(channel(&world).retained().events, 101);
         }
     }
+}
+
+#[test]
+fn waiting_events_stay_backlog_for_the_first_proxy_also_in_sealed_pages() {
+    let (mut world, mut records) = (world_with(&[]), Records::default());
+    world.apply(limit_bytes("q", "c", 200)).unwrap();
+    world.publish(100);
+    seal(&mut world.machine, &mut records, 2, 16);
+    assert!(channel(&world).sealed_from(0).next().is_some());
+    start_of(&mut world, named("a", Start::UNSET));
+    for _ in 0..2 {
+        assert_eq!(channel(&world).queued(), Tally { events: 100, bytes: 200 });
+        assert_eq!(refusal(&mut world).map(|why| why.code), Some(Code::ChannelFull));
+        restart(&mut world);
+    }
+}
+
+#[test]
+fn waiting_events_can_be_cancelled_by_their_subject() {
+    // `keep_first`, and `replace`, which keeps an earlier event that is due.
+    for (mode, accepted) in [(1, 1), (2, 2)] {
+        let mut world = world_with(&[(QosKey::ON_SAME_SUBJECT, mode)]);
+        publish(&mut world, &[event("s", 0), event("s", 0)]);
+        let Ok(Reply::Cancelled(done)) = world.apply(cancel_pending("s")) else { panic!() };
+        assert_eq!(done.cancelled, Some(accepted));
+        publish(&mut world, &[event("s", 0)]);
+        assert_eq!(channel(&world).accepted(), accepted + 1);
+        restart(&mut world);
+        start_of(&mut world, named("a", Start::UNSET));
+        assert_eq!(pending(&world), [1]);
+    }
+}
+
+#[test]
+fn a_waiting_event_that_has_expired_holds_neither_its_subject_nor_room() {
+    let expiring = |subject| Event { stop_ms: 1000, ..event(subject, 0) };
+    let mut world = world_with(&[(QosKey::ON_SAME_SUBJECT, 1)]);
+    publish(&mut world, &[event("earlier", 0), expiring("s"), event("s", 0)]);
+    assert_eq!(channel(&world).accepted(), 2);
+    sweep_at(&mut world, 1000);
+    publish(&mut world, &[event("s", 0)]);
+    assert_eq!(channel(&world).accepted(), 3);
+
+    let mut world = world_with(&[(QosKey::MAX_QUEUE_LENGTH, 20)]);
+    publish(&mut world, &vec![expiring(""); 20]);
+    assert!(refusal(&mut world).is_some());
+    assert!(channel(&world).has_old_history(Timestamp(0).plus_millis(1000)));
+    sweep_at(&mut world, 1000);
+    assert_eq!(channel(&world).unclaimed(), Tally::default());
+    assert_eq!(refusal(&mut world), None);
 }
 
 #[test]

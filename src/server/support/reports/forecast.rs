@@ -36,7 +36,7 @@ pub async fn start_warnings(
     let channel = channel.clone();
     let has_patterns = proxy.is_some_and(|spec| spec.types.has_patterns());
     let request = match (start, proxy) {
-        (Start::New | Start::UNSET, _) | (Start::All, None) if !has_patterns => return Vec::new(),
+        (Start::New, _) | (Start::All | Start::UNSET, None) if !has_patterns => return Vec::new(),
         (_, Some(spec)) => Request::CreateProxy { channel, wish: spec.clone() },
         (from, None) => {
             let mut query = EventQuery::default();

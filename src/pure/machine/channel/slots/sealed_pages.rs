@@ -101,7 +101,7 @@ impl Slots {
     }
 
     /// Adds one waiting proxy to these places of sealed pages. Unless it is a replay, the state has been
-    /// decoded, and the pages know their bytes already.
+    /// decoded, and the pages know their bytes already, or [`Slots::count_queued_in_pages`] follows.
     pub(super) fn wait_in_pages(&mut self, parts: BTreeMap<Seq, Places>, is_replay: bool) {
         let mut replayed = SeqRanges::new();
         for (last, places) in parts {
@@ -117,6 +117,20 @@ impl Slots {
             self.put_page(sealed);
         }
         replayed.iter().for_each(|run| self.allowance.sequences.insert(run));
+    }
+
+    /// Counts the bytes in the sealed pages from `from` on, whose events have become pending without a replay.
+    pub fn count_queued_in_pages(&mut self, from: Seq) {
+        let ends = self.pages.sealed_from(from).map(|sealed| sealed.page.range.last);
+        for last in Vec::from_iter(ends) {
+            let Some(mut sealed) = self.take_page(last) else { continue };
+            let queued = sealed.waits.awaited.count().saturating_sub(sealed.replayed);
+            if queued > 0 {
+                sealed.queued_bytes = sealed.page.bytes_of(queued);
+                sealed.next_stop = sealed.page.first_stop;
+            }
+            self.put_page(sealed);
+        }
     }
 
     /// Removes one waiting proxy from these places of sealed pages.

@@ -44,13 +44,32 @@ impl Slots {
         }
     }
 
-    /// Where the unclaimed events begin without those that have waited long enough, and those before `least`.
+    /// Where the unclaimed events begin without those that have waited long enough or expired, and those before `least`.
     /// Those before `own_from` wait as long as that event, and a sealed page as long as its last.
     pub fn unclaimed_after_expiry(&self, least: Seq, own_from: Seq, now: Timestamp) -> Option<Seq> {
         let oldest = self.first_unclaimed()?;
         let young = self.first_younger(oldest, limits::FIRST_PROXY_WAIT_MS, now);
         let first = if young <= own_from { oldest } else { young }.max(least);
+        let first = self.first_unstopped(first, now);
         Some(self.pages.sealed_at(first).map_or(first, |sealed| sealed.page.range.first))
+    }
+
+    /// The first event from `from` on that has not expired, or the start of the sealed page that may have it.
+    fn first_unstopped(&self, from: Seq, now: Timestamp) -> Seq {
+        let (start, offset) = place(from);
+        let first = self.parts_from(from).find_map(|part| match part {
+            Part::Chunk(number, chunk) => {
+                let mut slots = chunk.iter(if number == start { offset } else { 0 });
+                let (place, _) = slots.find(|(_, slot)| !slot.has_stopped(now))?;
+                Some(first_of(number) + place as u64)
+            }
+            Part::Sealed(sealed) => sealed
+                .page
+                .last_stop
+                .is_none_or(|stop| stop > now)
+                .then_some(sealed.page.range.first),
+        });
+        first.unwrap_or(self.next_seq)
     }
 
     /// Makes the events before [`Slots::unclaimed_after_expiry`] ordinary history.
