@@ -263,7 +263,7 @@ fn channels(all: &StatusReport) -> String {
             String::new(),
             String::new(),
             String::new(),
-            output::bytes(channel.pending_bytes),
+            output::bytes(super::channel::queued_bytes(channel)),
             String::new(),
             String::new(),
         ]);

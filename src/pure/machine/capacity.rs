@@ -106,7 +106,10 @@ impl Machine {
         let percent = |used: u64, max: u64| used.saturating_mul(100).checked_div(max).unwrap_or(0);
         let quotas = self.quotas_of(channel.id()).filter_map(|quota| quota.spec.max_bytes);
         let bytes_max = quotas.fold(qos.max_queue_bytes, u64::min);
-        percent(held.bytes, bytes_max).max(percent(held.events, qos.events_max()))
+        let subjects = channel.subject_usage().events.min(held.events);
+        percent(held.bytes, bytes_max)
+            .max(percent(held.events, qos.events_max()))
+            .max(percent(subjects, channel.subject_limit().events))
     }
 
     pub(super) fn counted_channels(&self) -> usize {

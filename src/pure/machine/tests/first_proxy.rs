@@ -270,6 +270,13 @@ fn waiting_events_can_be_cancelled_by_their_subject() {
 }
 
 #[test]
+fn the_subjects_of_waiting_events_count_towards_the_nearest_limit() {
+    let mut world = world_with(&[(QosKey::ON_SAME_SUBJECT, 1), (QosKey::MAX_SUBJECTS, 5)]);
+    publish(&mut world, &[event("a", 0), event("b", 0)]);
+    assert_eq!(world.machine.unclaimed_percent(channel(&world)), 40);
+}
+
+#[test]
 fn a_waiting_event_that_has_expired_holds_neither_its_subject_nor_room() {
     let expiring = |subject| Event { stop_ms: 1000, ..event(subject, 0) };
     let mut world = world_with(&[(QosKey::ON_SAME_SUBJECT, 1)]);
