@@ -76,7 +76,7 @@ fn kept_history(channel: &Channel) -> Vec<QosSetting> {
         && !is_unused;
     let has_limits =
         QosKey::RETENTION.resolve(&[qos]) == 0 && history.events > 0 && history.bytes > 0;
-    if has_limits && (is_lifted || would_wait) {
+    if (has_limits && (is_lifted || would_wait)) || (would_wait && channel.has_history_of_sqs()) {
         HISTORY_LIMITS.into_iter().filter(|limit| !is_set(limit)).collect()
     } else {
         Vec::new()

@@ -19,6 +19,9 @@ use crate::types::{Discard, History, QosKey, Seq, Timestamp, limits};
 const DEFAULT_HISTORY: History =
     History { events: limits::HISTORY_EVENTS, bytes: limits::HISTORY_BYTES, age_ms: 0 };
 
+/// The label of a channel that CreateQueue has made.
+const MADE_BY_SQS: &str = "aws:sqs:OwnsChannel";
+
 impl Channel {
     fn sets_history_limit(&self) -> bool {
         let value = |key| self.qos.value(key);
@@ -38,7 +41,18 @@ impl Channel {
 
     /// Whether none of its settings says what it keeps.
     pub(super) fn would_hold_unclaimed(&self) -> bool {
-        self.is_ordinary() && !self.sets_history_limit() && !self.keeps_last()
+        self.is_ordinary()
+            && (!self.sets_history_limit() || self.has_history_of_sqs())
+            && !self.keeps_last()
+    }
+
+    /// Whether its only limit is the one with which CreateQueue of SQS has made it. That keeps no deleted message,
+    /// and is nobody's choice for those that were never received.
+    pub(in crate::machine) fn has_history_of_sqs(&self) -> bool {
+        let others = [QosKey::HISTORY_BYTES, QosKey::RETENTION, QosKey::HISTORY_AGE];
+        self.qos.value(QosKey::HISTORY_EVENTS) == Some(0)
+            && others.into_iter().all(|key| self.qos.value(key).is_none())
+            && self.labels().contains_key(MADE_BY_SQS)
     }
 
     /// The events that it holds for its first proxy.

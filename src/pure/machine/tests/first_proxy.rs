@@ -64,6 +64,21 @@ fn refusal(world: &mut World) -> Option<Rejection> {
 }
 
 #[test]
+fn events_wait_in_a_channel_that_sqs_has_made_without_history() {
+    let mut world = world_with(&[(QosKey::HISTORY_EVENTS, 0)]);
+    world.publish(2);
+    assert_eq!(channel(&world).retained().events, 0);
+    start_of(&mut world, named("sqs", Start::UNSET));
+    let changes = [("aws:sqs:OwnsChannel".to_string(), Some("true".to_string()))].into();
+    world.apply(Command::ChangeLabels { channel: CHANNEL, changes }).unwrap();
+    remove_proxies(&mut world);
+    world.publish(10);
+    restart(&mut world);
+    assert_eq!(start_of(&mut world, named("sqs", Start::UNSET)), 3);
+    assert_eq!(pending(&world), [10]);
+}
+
+#[test]
 fn only_the_first_proxy_begins_with_the_waiting_events() {
     let mut world = world_with(&[]);
     world.publish(MANY as usize);
