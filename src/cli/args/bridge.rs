@@ -19,7 +19,7 @@ pub enum Bridge {
   aqueduct bridge add hq --to g1:7400 --export orders --filter 'data.total > 100'
   aqueduct bridge add hq --to g1:7400 --export logs --rate 500 --qos max_events_per_consumer=100000
 
-Only events published from now on are exported. While the remote cluster is unreachable they queue \
+Events published from now on are exported, and those that wait for a channel's first proxy. While the remote cluster is unreachable they queue \
 here, as for any durable consumer; --qos sets the queue's limit and its discard policy.")]
     Add(Box<BridgeAdd>),
     /// Change a bridge; the events that wait for it stay

@@ -1,6 +1,6 @@
 //! Filters where events enter or leave a cluster.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::steps::{fails, ledger, orders, publish, receive_all, run, until};
 use crate::support::{Cluster, cluster, clusters};
@@ -57,4 +57,30 @@ async fn a_bridge_filters_exports_and_imports_before_they_cross() {
     ledger(&there, "in", importer, settled).await;
     assert_eq!(totals(&there, "out", 3).await, [0.5, 4.5, 8.5]);
     assert_eq!(totals(&here, "in", 3).await, [9.5, 10.5, 11.5]);
+}
+
+/// Waits until the bridge `hq` reports that its filter reads this name in vain.
+async fn refused_for(cluster: &Cluster, name: &str) {
+    let reads = format!("the filter reads {name}");
+    let reported = |status: &Value| status["bridges"].to_string().contains(&reads);
+    cluster.until("the bridge reports the name", reported).await;
+}
+
+#[tokio::test]
+async fn the_other_cluster_refuses_a_mistyped_filter_of_an_import_and_its_events_wait() {
+    let [here, there] = clusters([1; 2]).await;
+    for cluster in [&here, &there] {
+        run(cluster, "channel create in").await;
+    }
+    publish(&there, "in", orders(12)).await;
+    let to = there.servers();
+    run(&here, &format!("bridge add hq --to {to} --import in --filter data.totl>9")).await;
+    refused_for(&here, "data.totl").await;
+    run(&here, "bridge set hq --import-filter data.total>9 --yes").await;
+    assert_eq!(totals(&here, "in", 3).await, [9.5, 10.5, 11.5]);
+
+    run(&here, "bridge set hq --import-filter data.ttoal>9 --yes").await;
+    refused_for(&here, "data.ttoal").await;
+    publish(&there, "in", orders(12)).await;
+    assert_eq!(totals(&here, "in", 6).await.len(), 6);
 }

@@ -9,7 +9,7 @@ use crate::core::machine::{Bridge, Channel, Command, Machine, Target, is_of_brid
 use crate::support::env::Runtime;
 use crate::types::{
     BridgeUpdate, ChannelId, Code, Direction, EventType, Name, PayloadKey, Qos, Rejection, Seq,
-    Side, Subscription, limits,
+    Side, Start, Subscription, limits,
 };
 
 /// The events of the first read, which usually have all names. Each further read takes twice as many.
@@ -52,10 +52,12 @@ impl NewFilter {
             Some(old.clone().with_filter(filter.as_deref())).filter(|new| new != old)
         };
         match command {
-            Command::CreateProxy { channel, name, admin, qos, types, .. }
-            | Command::CreateWebhookProxy { channel, name, admin, qos, types, .. } => {
-                // A private proxy is that of a plain subscriber, and an import cannot act on a refusal.
-                let is_exempt = types.filter().is_none() || name.is_own() || is_of_bridge(name);
+            Command::CreateProxy { channel, name, start, admin, qos, types }
+            | Command::CreateWebhookProxy { channel, name, start, admin, qos, types, .. } => {
+                // A private proxy is that of a plain subscriber.
+                let is_exempt = types.filter().is_none()
+                    || name.is_own()
+                    || replaces_proxy_of_bridge(machine, name, *start);
                 let channel = machine.channel(*channel)?;
                 let admin = admin.clone().unwrap_or_else(Name::default_admin);
                 let is_new = !is_exempt && channel.proxy(name).is_none();
@@ -104,7 +106,8 @@ impl NewFilter {
         new.collect()
     }
 
-    fn unless_chosen(
+    /// The filter of `types` for a consumer with this admin and these properties, unless it needs no check.
+    pub fn unless_chosen(
         channel: &Channel,
         (admin, own): (&Name, &Qos),
         types: Subscription,
@@ -182,4 +185,15 @@ impl NewFilter {
              have it, write its test as (EXISTS {name} AND …)"
         ))
     }
+}
+
+/// Whether a bridge makes a lost proxy again, whose filter has been accepted before. An export's first proxy comes
+/// with its definition, and an import starts at a time only once it has had one.
+fn replaces_proxy_of_bridge(machine: &Machine, name: &Name, start: Start) -> bool {
+    let exports_through_it = |bridge: &Bridge| {
+        let mut exports = bridge.spec().legs.iter().filter(|leg| leg.way == Direction::Export);
+        exports.any(|leg| bridge.proxy_name(leg) == *name)
+    };
+    is_of_bridge(name)
+        && (matches!(start, Start::Time(_)) || machine.bridges().any(exports_through_it))
 }

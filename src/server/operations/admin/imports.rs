@@ -7,6 +7,7 @@ use super::context::AdminContext;
 use super::drafts::Draft;
 use super::rejections::{find_proxy, unknown_channel};
 use crate::core::access::{Need, Principal};
+use crate::core::delivery::NewFilter;
 use crate::core::filter::{self, Filter};
 use crate::core::machine::{
     Bridge, Command, Lane, Machine, Proxy, Redefinition, ReporterId, Target, is_of_bridge,
@@ -82,6 +83,13 @@ impl AdminContext {
                 Code::InvalidQos,
                 "an import cannot set dead_letter_channel",
             ));
+        }
+        let new = self.replica().read(|machine| {
+            find_import(machine, principal, &channel, &proxy)
+                .map(|proxy| new_filter(machine, proxy, &update))
+        })?;
+        if let Some(new) = new {
+            new.check(&self.events_cluster(), self.env()).await?;
         }
         let commands = self.replica().read(|machine| {
             import_commands(machine, principal, (&channel, &proxy), update, known_as)
@@ -173,6 +181,17 @@ fn member_name(principal: &Principal) -> Option<&Name> {
         Principal::Cluster(member) => Some(&member.name),
         _ => None,
     }
+}
+
+/// The filter that an update gives an import, if it differs in more than its address.
+fn new_filter(machine: &Machine, proxy: &Proxy, update: &ProxyUpdate) -> Option<NewFilter> {
+    let types = update.applied_to(proxy.types());
+    if addressed(types.filter(), None) == addressed(proxy.types().filter(), None) {
+        return None;
+    }
+    let mut qos = proxy.qos().clone();
+    qos.apply(&update.qos);
+    NewFilter::unless_chosen(machine.channel(proxy.channel())?, (proxy.admin(), &qos), types)
 }
 
 /// The commands that change the proxy of an import. Every release can read them.
