@@ -95,6 +95,17 @@ impl Queue {
         Redelivery::AfterPause { from: now, max_ms: self.definition.service.delay_max_ms }
     }
 
+    /// The same for an event whose lease has ended. A lease of no length asks for it at once, which only a
+    /// `redelivery_delay` overrules.
+    pub(super) fn after_lease(&self, seq: Seq, now: Timestamp) -> Redelivery {
+        let is_given_back = self.window.get(seq).is_some_and(|entry| entry.length_ms == Some(0));
+        if is_given_back && self.definition.service.backoff == RedeliveryDelays::UNSET {
+            Redelivery::AtOnce
+        } else {
+            self.after_pause(now)
+        }
+    }
+
     /// Whether the proxy delivers nothing while an event is in its pause. With `order_by_key`, only the
     /// event's key waits.
     pub(super) fn waits_for_pauses(&self) -> bool {

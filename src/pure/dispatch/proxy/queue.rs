@@ -756,9 +756,9 @@ impl Queue {
             if self.blames_holder(consumer, due) {
                 self.requeue(seq, None);
             } else if awaits_demand && self.window.get(seq).is_some_and(|slot| slot.is_lenient) {
-                self.count_failure(seq, self.after_pause(now), failure);
+                self.count_failure(seq, self.after_lease(seq, now), failure);
             } else {
-                self.fail(seq, self.after_pause(now), failure);
+                self.fail(seq, self.after_lease(seq, now), failure);
             }
         }
     }

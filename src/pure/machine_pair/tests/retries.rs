@@ -56,6 +56,16 @@ fn events_that_fail_together_come_apart_and_a_new_leader_goes_on_doubling() {
 }
 
 #[test]
+fn a_lease_of_no_length_gives_its_event_back_without_the_default_pause() {
+    let mut leader = Leader::new(&[]);
+    leader.world.apply(Command::BeginProtocol19).unwrap();
+    leader.attach(PROXY);
+    assert_eq!(leader.publish(&["k"]), [1]);
+    leader.dispatcher.touch_by_token((PROXY, 1), Some(0), leader.now);
+    assert_eq!(leader.run(), [1]);
+}
+
+#[test]
 fn failovers_neither_raise_nor_starve_a_low_rate() {
     let mut leader =
         Leader::new(&[(QosKey::RATE_LIMIT, 1), (QosKey::RATE_LIMIT_PERIOD, DAY_MS as i64)]);
