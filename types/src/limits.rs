@@ -108,6 +108,8 @@ pub const LEASE_MS_MAX: u64 = 43_200_000;
 pub const CLAIM_WAIT_MS: u64 = 5_000;
 /// The default limit on unsettled deliveries per proxy.
 pub const PROXY_IN_FLIGHT: u32 = 32_768;
+/// Under that default, the limit on those deliveries together with the events that wait for a retry.
+pub const PROXY_IN_FLIGHT_AND_RETRYING: u32 = 262_144;
 /// The longest delay that a nack or a snooze may request: 7 days.
 pub const NACK_DELAY_MS_MAX: u64 = 604_800_000;
 /// The longest wait of one pull request. The client repeats the request to wait longer.

@@ -208,7 +208,7 @@ impl Queue {
     fn blocked(&self, has_demand: bool) -> Option<Wait> {
         let service = &self.definition.service;
         let stalled = self.filter.as_ref().filter(|filter| filter.is_stalled);
-        let is_full = self.window.len() >= service.max_in_flight as usize;
+        let is_full = self.is_window_full() || self.in_flight() >= u64::from(service.max_in_flight);
         let obstacles = [
             self.definition.is_suspended.then_some(Wait::Resume),
             self.definition.awaits_letter_room.then_some(Wait::LetterRoom),

@@ -145,7 +145,7 @@ table! {
     MAX_DELIVERIES = 25, since 0, "max_deliveries" "MaxDeliveries", number(0, 1_000_000, "deliveries"), default 25, ABOVE_EVENT,
         "number of failed deliveries after which an event becomes a dead letter; 0: no limit, which is the default of proxies that keep an order, of webhooks and of bridges";
     MAX_IN_FLIGHT = 26, since 0, "max_in_flight" "MaxInFlight", number(1, limits::CREDIT_EVENTS_MAX as i64, "events"), default limits::PROXY_IN_FLIGHT as i64, ABOVE_EVENT,
-        "maximum number of events that are in flight or awaiting redelivery, across all clients of the proxy";
+        "maximum number of events that are in flight or awaiting redelivery, across all clients of the proxy; at the default, 262144 in all, of which 32768 in flight";
     MAX_QUEUE_BYTES = 27, since 0, "max_queue_bytes" "MaxQueueBytes", number(1, BYTES_MAX, "bytes"), default limits::CHANNEL_BYTES_MAX as i64, CHANNEL,
         "maximum total size of the channel's pending events; at the limit, publishes are refused";
     HISTORY_EVENTS = 28, since 0, "history_events" "HistoryEvents", number(0, COUNT_MAX, "events"), default limits::HISTORY_EVENTS as i64, CHANNEL,

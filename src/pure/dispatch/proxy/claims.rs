@@ -136,8 +136,8 @@ impl Queue {
     /// count as a second failure.
     pub fn resume_lease(&mut self, view: &impl StateView, seq: Seq, latest: Lease, now: Timestamp) {
         let service = self.definition.service;
-        let is_full = self.running_room() == 0
-            || (self.window.len() >= service.max_in_flight as usize && !self.window.holds(seq));
+        let is_full =
+            self.running_room() == 0 || (self.is_window_full() && !self.window.holds(seq));
         let key = view.slot(self.definition.channel, seq).map(|slot| slot.order_key);
         let is_key_full = key.is_some_and(|key| self.key_order.reached_limit(key).is_some());
         if service.exclusive || is_full || is_key_full || self.settling.contains(seq) {
@@ -243,7 +243,7 @@ impl Queue {
             None => {
                 let record = view.leases(self.id).and_then(|table| table.get(seq));
                 record.is_none_or(|record| record.lease < lease)
-                    && self.window.len() < self.definition.service.max_in_flight as usize
+                    && !self.is_window_full()
                     && view.is_pending(self.id, seq)
                     && !(self.settling.contains(seq) || self.was_delivered(seq))
             }

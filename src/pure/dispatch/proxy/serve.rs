@@ -107,17 +107,34 @@ impl Queue {
         given
     }
 
-    /// How many events `rate_limit` and `max_running` allow now.
+    /// How many events `rate_limit` and the limits on running events allow now.
     fn allowed_by_limits(&mut self, now: Timestamp) -> u64 {
         self.rate.allows(self.rate_limit(), now).min(self.running_room())
     }
 
     /// How many more events consumers may hold.
     pub fn running_room(&self) -> u64 {
-        match self.definition.service.max_running {
-            0 => u64::MAX,
-            max => max.saturating_sub(self.in_flight()),
-        }
+        let service = &self.definition.service;
+        // Otherwise the size of the window limits them.
+        let of_default = self.has_room_for_retries().then_some(u64::from(service.max_in_flight));
+        let chosen = Some(service.max_running).filter(|max| *max > 0);
+        let max = chosen.into_iter().chain(of_default).min();
+        max.map_or(u64::MAX, |max| max.saturating_sub(self.in_flight()))
+    }
+
+    /// Whether retries wait beside the events in flight. Under the defaults, failing jobs would otherwise hold up
+    /// all others until their last attempts.
+    fn has_room_for_retries(&self) -> bool {
+        self.definition.service.max_in_flight == limits::PROXY_IN_FLIGHT
+    }
+
+    /// Whether the proxy has as many events in flight or waiting for a retry as it may.
+    pub fn is_window_full(&self) -> bool {
+        let max = match self.has_room_for_retries() {
+            true => limits::PROXY_IN_FLIGHT_AND_RETRYING,
+            false => self.definition.service.max_in_flight,
+        };
+        self.window.len() >= max as usize
     }
 
     /// Notes newly arrived events if a consumer has demand, since they may come first in the order.
@@ -292,8 +309,7 @@ impl Queue {
             true => limits::SETTLING_RANGES_MAX,
             false => limits::UNCONFIRMED_RANGES_MAX,
         };
-        self.window.len() < self.definition.service.max_in_flight as usize
-            && self.settling.range_count() < most
+        !self.is_window_full() && self.settling.range_count() < most
     }
 
     /// Checks that an event is deliverable and adds its recorded attempts. Otherwise settles or

@@ -1,9 +1,10 @@
 //! Back-off, snoozes and rate limits through failovers.
 
 use super::{Leader, PROXY};
-use crate::dispatch::{ConsumerKey, Departure, Reasons};
+use crate::dispatch::{Attachment, ConsumerKey, Departure, Mode, Reasons};
 use crate::machine::Command;
-use crate::types::{QosKey, Seq, SeqRanges};
+use crate::machine_pair::MachinePair;
+use crate::types::{ConsumerIdentity, QosKey, Seq, SeqRanges, limits};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -63,6 +64,22 @@ fn a_lease_of_no_length_gives_its_event_back_without_the_default_pause() {
     assert_eq!(leader.publish(&["k"]), [1]);
     leader.dispatcher.touch_by_token((PROXY, 1), Some(0), leader.now);
     assert_eq!(leader.run(), [1]);
+}
+
+#[test]
+fn paused_jobs_take_no_place_of_the_default_max_in_flight() {
+    let max = limits::PROXY_IN_FLIGHT as usize;
+    let mut leader = Leader::new(&[]);
+    leader.world.apply(Command::BeginProtocol19).unwrap();
+    let view = MachinePair::new(&leader.world.machine, None);
+    let consumer = (ConsumerKey(PROXY.0), ConsumerIdentity::default());
+    let mode = Mode::Push { events: limits::CREDIT_EVENTS_MAX, bytes: 1 << 24 };
+    leader.dispatcher.attach(&view, consumer, Attachment::Durable(PROXY), mode).unwrap();
+    let delivered = leader.publish(&vec!["k"; max + 1]);
+    assert_eq!(delivered.len(), max);
+    leader.dispatcher.nack(PROXY, None, &SeqRanges::from_iter(delivered), 0, leader.now);
+    assert_eq!(leader.run(), [max as Seq + 1]);
+    assert_eq!(leader.wait(1300).len(), max - 1);
 }
 
 #[test]
