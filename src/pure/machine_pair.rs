@@ -275,6 +275,12 @@ impl StateView for MachinePair<'_> {
         machine.proxy(proxy).is_some_and(|proxy| machine.unproven_pattern(proxy).is_some())
     }
 
+    fn chooses_order(&self, proxy: ProxyId) -> bool {
+        self.of_proxy(proxy).proxy(proxy).is_some_and(|proxy| {
+            self.channel(proxy.channel()).is_some_and(|channel| channel.chooses_order(proxy))
+        })
+    }
+
     fn chooses_on_filter_error(&self, proxy: ProxyId) -> bool {
         self.of_proxy(proxy).proxy(proxy).is_some_and(|proxy| {
             let channel = self.channel(proxy.channel());

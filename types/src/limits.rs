@@ -414,6 +414,8 @@ pub const FILTER_RANGES_MAX: usize = 1024;
 pub const FILTER_RESULTS_MAX: usize = 8192;
 /// Events that the leader reads and evaluates in one filter job.
 pub const FILTER_JOB_EVENTS_MAX: usize = 4096;
+/// In the default order, a delivery waits until a filter has evaluated so many more events, or all.
+pub const FILTER_LOOK_AHEAD: u64 = 16_384;
 /// A filter job takes no more events once it has this many bytes.
 pub const FILTER_JOB_BYTES: usize = 4 << 20;
 /// Filter jobs that run at a time for new events, and as many for backlogs. Further channels wait.

@@ -125,6 +125,11 @@ pub trait StateView {
         false
     }
 
+    /// Whether the proxy's `order_policy` is another than `any`, which promises no exact order.
+    fn chooses_order(&self, _proxy: ProxyId) -> bool {
+        true
+    }
+
     /// Whether somebody has set `on_filter_error` for this proxy, at any level.
     fn chooses_on_filter_error(&self, _proxy: ProxyId) -> bool {
         false

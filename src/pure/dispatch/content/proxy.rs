@@ -183,11 +183,16 @@ impl Queue {
 
     /// Whether delivery must wait for evaluation. In priority or deadline order any event can be the
     /// next, so all that were accepted before the demand must be evaluated first. The same holds where any
-    /// event can supersede the next.
+    /// event can supersede the next. The default order does not wait for all of a long backlog.
     pub fn awaits_evaluation(&mut self, view: &impl StateView, has_demand: bool) -> bool {
         let Some(filter) = &mut self.filter else { return false };
         let is_ranked = self.definition.service.order != Order::Fifo;
-        let barrier = filter.barrier.or_else(|| view.next_seq(self.definition.channel));
+        let barrier = filter.barrier.or_else(|| {
+            let end = view.next_seq(self.definition.channel)?;
+            let near = filter.watermark.saturating_add(limits::FILTER_LOOK_AHEAD);
+            let awaits_all = end <= near || self.subjects.may_skip || view.chooses_order(self.id);
+            Some(if awaits_all { end } else { near })
+        });
         filter.barrier = barrier.filter(|_| (is_ranked || self.subjects.may_skip) && has_demand);
         filter.awaits_barrier()
     }

@@ -78,6 +78,14 @@ impl Channel {
         let of_admin = self.admins().written(Side::Consumer, admin);
         is_set(own) || is_set(self.qos()) || of_admin.is_some_and(|admin| is_set(&admin.qos))
     }
+
+    /// Whether the `order_policy` of this proxy is another than `any`.
+    pub fn chooses_order(&self, proxy: &Proxy) -> bool {
+        let admin = self.admins().written(Side::Consumer, proxy.admin());
+        let of_admin = admin.and_then(|admin| admin.qos.value(QosKey::ORDER_POLICY));
+        let own = proxy.qos().value(QosKey::ORDER_POLICY);
+        own.or(of_admin).or(self.qos().value(QosKey::ORDER_POLICY)).is_some_and(|order| order != 0)
+    }
 }
 
 impl Proxy {

@@ -1,10 +1,12 @@
-//! Ordered proxies keep their order through the default pause after a failure.
+//! The order of deliveries under the defaults of level 19.
 
 use super::{Leader, PROXY};
-use crate::dispatch::{ConsumerKey, Departure, Reasons, Wait};
+use crate::dispatch::{ConsumerKey, Departure, FilterAction, FilterJobResult, Reasons, Wait};
+use crate::filter::Matches;
+use crate::machine::tests::subjects::{CHANNEL, event, publish};
 use crate::machine::{Command, Target};
 use crate::machine_pair::MachinePair;
-use crate::types::{QosKey, SeqRanges};
+use crate::types::{Event, QosKey, SeqRanges, limits};
 
 const ORDERED: [QosKey; 3] =
     [QosKey::EXCLUSIVE_CONSUMER, QosKey::MAX_IN_FLIGHT, QosKey::ORDER_BY_KEY];
@@ -84,4 +86,32 @@ fn on_an_exclusive_proxy_events_pass_a_delay_that_the_consumer_has_chosen() {
     let mut leader = with_first_event(QosKey::EXCLUSIVE_CONSUMER);
     assert!(leader.nack(1, 5000).is_empty());
     assert_eq!(leader.publish(&["k"]), [2]);
+}
+
+#[test]
+fn only_a_chosen_order_by_priority_waits_until_a_filter_has_evaluated_a_long_backlog() {
+    let backlog = 2 * limits::FILTER_LOOK_AHEAD;
+    for (order, first) in [(None, 1), (Some(2), backlog + 1)] {
+        let mut leader = Leader::new(&[]);
+        leader.world.apply(Command::BeginProtocol19).unwrap();
+        let settings = vec![(QosKey::ORDER_POLICY, order)];
+        leader.world.apply(Command::ChangeQos { target: Target::Proxy(PROXY), settings }).unwrap();
+        leader.world.set_filter(Some("subject = 'a'"));
+        publish(&mut leader.world, &vec![event("a", 0); backlog as usize]);
+        publish(&mut leader.world, &[Event { priority: 1, ..event("a", 0) }]);
+        leader.attach(PROXY);
+        let delivered = (0..100).find_map(|_| {
+            for action in leader.dispatcher.take_filter_actions() {
+                let FilterAction::Evaluate(job) = action else { continue };
+                let passed = job.events.iter().map(|(seq, _)| *seq).collect();
+                let matches = vec![(0, Matches { passed, ..Matches::default() })];
+                let result =
+                    FilterJobResult { channel: CHANNEL, kind: job.kind, unreadable: None, matches };
+                let view = MachinePair::new(&leader.world.machine, None);
+                leader.dispatcher.evaluated(&view, result, leader.now);
+            }
+            leader.wait(100).first().copied()
+        });
+        assert_eq!(delivered, Some(first));
+    }
 }
