@@ -70,7 +70,7 @@ old_rules! {
     SettlingDropsDelayedCopies until V18,
     /// Any event with a known id is a duplicate, whatever it says.
     IdsHaveNoContent until V19,
-    /// A cancelled, purged, expired or discarded event keeps its id.
+    /// An event keeps its id although it ends without having run, as by a cancellation or an expiry.
     CancelledEventsKeepTheirIds until V19,
     /// With `keep_first`, an event holds its subject until every proxy has settled it.
     AnyProxyHoldsASubject until V19,

@@ -214,8 +214,11 @@ impl Machine {
             channel.proxies.remove(proxy.name());
         }
         channel.redefine_proxy(id);
-        let unsettled = proxy.settled.unsettled(proxy.start_seq(), channel.next_seq() - 1);
-        channel.slots.release(unsettled);
+        let (first, last) = (proxy.start_seq(), channel.next_seq() - 1);
+        if channel.proxies.is_empty() {
+            channel.free_ids(proxy.settled.unsettled(first, last));
+        }
+        channel.slots.release(proxy.settled.unsettled(first, last));
         channel.begin_unclaimed(false);
         self.touched.insert(channel.id());
         Ok(Reply::Done)

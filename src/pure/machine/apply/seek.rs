@@ -15,7 +15,7 @@ use crate::types::{
 crate::machine::commands! { |machine, place|
     Purge { proxy, sequences } => {
         run: {
-            machine.free_purged_ids(*proxy, sequences);
+            machine.free_pending_ids(*proxy, sequences);
             machine.purge(*proxy, sequences)
         },
         since: 13, size: About(16 * sequences.range_count()), page: None,
@@ -42,9 +42,9 @@ impl Machine {
         Ok(Reply::Settled(Settled { settled, ..Settled::default() }))
     }
 
-    /// Frees the ids of the events that a purge is about to take from a channel's only proxy. With more proxies,
+    /// Frees the ids of the events that a channel's only proxy is about to lose. With more proxies,
     /// another may have done their work.
-    fn free_purged_ids(&mut self, id: ProxyId, sequences: &SeqRanges) {
+    fn free_pending_ids(&mut self, id: ProxyId, sequences: &SeqRanges) {
         let Some(proxy) = self.proxies.get(&id) else { return };
         let channel = self.channels.get_mut(&proxy.channel());
         let Some(channel) = channel.filter(|channel| channel.proxies.len() == 1) else { return };
@@ -73,7 +73,9 @@ impl Machine {
         let former_ids = [id].into_iter().chain(old.seeks.former_ids.iter().copied());
         new.seeks = Seeks { end, former_ids: former_ids.take(FORMER_IDS_MAX).collect() };
         if first < position {
-            new.settled.settle(SeqRange { first, last: position - 1 }, Outcome::Skipped);
+            let passed = SeqRange { first, last: position - 1 };
+            new.settled.settle(passed, Outcome::Skipped);
+            self.free_pending_ids(id, &SeqRanges::from_iter([passed]));
         }
         self.move_dead_letters(&dead_letters, id, new.id());
         if let Some(webhook) = self.webhooks.remove(&id) {

@@ -97,7 +97,16 @@ fn a_transaction_with_a_conflict_changes_nothing() {
 
 #[test]
 fn each_end_without_a_run_frees_the_id_from_level_19_on() {
-    let cancellations: [fn(&mut World); 6] = [
+    let cancellations: [fn(&mut World); 9] = [
+        |world| drop(world.apply(Command::DeleteProxy { proxy: PROXY }).unwrap()),
+        |world| drop(world.apply(Command::Seek { proxy: PROXY, start: Start::New }).unwrap()),
+        |world| {
+            world.settle(1, Outcome::DeadLettered);
+            let dead = Name::new("c").unwrap().dead_letter();
+            let channel = world.machine.channel_by_name(&dead).unwrap().id();
+            let sequences = [1_u64].into_iter().collect();
+            world.apply(Command::DropLetters { channel, sequences }).unwrap();
+        },
         // The leader fails before it has noted the cancellation.
         |world| world.settle(1, Outcome::Skipped),
         |world| world.settle(1, Outcome::Expired),
