@@ -88,3 +88,40 @@ async fn status_names_a_channel_without_a_proxy_before_it_is_full_and_a_retentio
     run(&cluster, "pub default x").await;
     assert!(!both(&cluster.run(&["status"]).await).contains("has no proxy"));
 }
+
+#[tokio::test]
+async fn status_names_a_quota_and_the_limits_on_types_and_subjects_before_they_refuse() {
+    let cluster = cluster(1, &[]).await;
+    let status = async || both(&cluster.run(&["status"]).await);
+    run(&cluster, "quota set t --channels t.* --max-bytes 100000").await;
+    run(&cluster, "channel create t.kept --retention 7d").await;
+    run(&cluster, "channel create t.waits").await;
+    run(&cluster, "channel create last --qos keep_last=true,max_subjects=1").await;
+    let before = status().await;
+    assert!(!before.contains("quota 't'") && !before.contains("max_subjects"), "{before}");
+
+    run(&cluster, "pub t.kept --size 85000 --count 1 --quiet").await;
+    // These are 2 % of the quota, and more than 5 % of what the other channel leaves.
+    run(&cluster, "pub t.waits --size 2000 --count 1 --quiet").await;
+    run(&cluster, "pub last x --event-name s").await;
+    let event = |n: u32| {
+        let name = format!("t{n}");
+        json!({"specversion": "1.0", "id": name, "source": "/s", "type": name}).to_string()
+    };
+    let lines: Vec<String> = (0..8000).map(event).collect();
+    let file = cluster.path("types.jsonl");
+    fs::write(&file, lines.join("\n")).unwrap();
+    let file = file.to_str().unwrap();
+    cluster.lines(&["pub", "default", "--cloud-event", "--file", file, "--quiet"]).await;
+    let after = status().await;
+    for wanted in [
+        "quota 't' holds 87 %",
+        "channel 't.kept' has the most",
+        "channel 't.waits' has no proxy",
+        "channel 'last' uses 100 % of its max_subjects",
+        "channel 'default' have 8000 types",
+        "`aqueduct proxy create default",
+    ] {
+        assert!(after.contains(wanted), "{wanted}: {after}");
+    }
+}

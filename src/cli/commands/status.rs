@@ -75,7 +75,9 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
         differences.map(|it| warning(&it.message, &it.hint)).chain(upgrade).collect();
     let held = if answer.value.held { hold() } else { String::new() };
     let disks = largest_channel(status).unwrap_or_default();
-    let proxies = filling_channels(status) + &troubled_proxies(&answer.value);
+    let near = answer.value.limit_warnings.iter().map(|it| warning(&it.message, &it.hint));
+    let proxies =
+        filling_channels(status) + &near.collect::<String>() + &troubled_proxies(&answer.value);
     let schedules = stalled_schedules(&answer.value);
     let archives = archives(&answer.value.archives);
     let builds: String = answer.value.key_index_builds.iter().map(key_index_build).collect();

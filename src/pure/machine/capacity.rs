@@ -104,7 +104,10 @@ impl Machine {
     pub fn unclaimed_percent(&self, channel: &Channel) -> u64 {
         let (held, qos) = (channel.unclaimed(), channel.admission());
         let percent = |used: u64, max: u64| used.saturating_mul(100).checked_div(max).unwrap_or(0);
-        let quotas = self.quotas_of(channel.id()).filter_map(|quota| quota.spec.max_bytes);
+        let quotas = self.quotas_of(channel.id()).filter_map(|quota| {
+            let of_others = quota.held.saturating_sub(held.bytes);
+            Some(quota.spec.max_bytes?.saturating_sub(of_others).max(held.bytes))
+        });
         let bytes_max = quotas.fold(qos.max_queue_bytes, u64::min);
         let subjects = channel.subject_usage().events.min(held.events);
         percent(held.bytes, bytes_max)

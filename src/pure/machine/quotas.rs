@@ -334,6 +334,13 @@ impl Machine {
     }
 }
 
+impl Channel {
+    /// The bytes of it that a quota may not trim.
+    pub fn bytes_under_quota(&self) -> u64 {
+        kept_bytes(self)
+    }
+}
+
 /// Whether no quota trims the channel's history.
 pub(super) fn keeps_history(channel: &Channel) -> bool {
     let keeps_chosen = !channel.slots.level.follows(OldRule::QuotasTrimChosenHistory);

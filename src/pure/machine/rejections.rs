@@ -3,6 +3,24 @@
 use super::Channel;
 use crate::types::{Cause, Code, Name, Rejection, Side, advice, first_proxy_hint};
 
+impl Channel {
+    /// How to get room for more event types.
+    pub fn types_hint(&self) -> String {
+        let name = self.name();
+        let room = if self.holds_unclaimed() {
+            format!("create a proxy with {}, and consume the events", advice!(proxy_create, name))
+        } else {
+            format!(
+                "wait until events of some types were consumed and have left the history, or keep fewer with {}",
+                advice!(limit_history_events, name)
+            )
+        };
+        format!(
+            "{room}; put values that vary per event in the name or the fields, not in domain or type"
+        )
+    }
+}
+
 pub(super) fn unknown_channel() -> Rejection {
     Rejection::new(Code::UnknownChannel, "the channel does not exist any more")
         .hint("it was removed; create it again")

@@ -50,6 +50,7 @@ impl<N: Net> AdminClient<N> {
             troubled_proxy_count: overview.totals.troubled_proxies,
             held: overview.held,
             letter_warnings: overview.letter_warnings,
+            limit_warnings: overview.limit_warnings,
             archives: overview.archives,
             key_index_builds: nodes.key_index_builds,
         }))

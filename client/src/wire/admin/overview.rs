@@ -65,6 +65,26 @@ pub enum ChannelOrder {
     Fullness,
 }
 
+/// A quota or a channel that is near a limit at which publishes are refused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct LimitWarning {
+    /// The used share of the limit. It can exceed 100.
+    pub percent: u64,
+    /// The state, in words.
+    pub message: String,
+    /// How to make room.
+    pub hint: String,
+}
+
+impl LimitWarning {
+    /// Creates the entry.
+    pub fn new(percent: u64, message: String, hint: String) -> LimitWarning {
+        LimitWarning { percent, message, hint }
+    }
+}
+
 /// The result of `overview`. It covers the channels that the caller may see, except `@system`. Dead
 /// letters are counted with the channel that they come from.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,6 +114,9 @@ pub struct Overview {
     /// The 20 channels whose dead letters have the least room, if they fill 80 % of a default limit.
     #[serde(default)]
     pub letter_warnings: Vec<super::LetterWarning>,
+    /// The 20 quotas and channels that are nearest to a limit on bytes, types or subjects, from 80 % on.
+    #[serde(default)]
+    pub limit_warnings: Vec<LimitWarning>,
     /// The archives, by URL. Empty without the role `monitor`.
     #[serde(default)]
     pub archives: Vec<super::ArchiveReport>,

@@ -60,6 +60,9 @@ pub struct StatusReport {
     /// The channels whose dead letters are running out of room. Empty in a stale answer.
     #[serde(default)]
     pub letter_warnings: Vec<super::LetterWarning>,
+    /// The quotas and channels that are near a limit on bytes, types or subjects. Empty in a stale answer.
+    #[serde(default)]
+    pub limit_warnings: Vec<super::LimitWarning>,
     /// The archives, by URL. Empty in a stale answer.
     #[serde(default)]
     pub archives: Vec<super::ArchiveReport>,

@@ -16,7 +16,7 @@ use crate::machine::rejections::{channel_full, unknown_channel, unknown_lane};
 use crate::machine::{Channel, Lane, Machine, Publish, PublishRun, Published, Reply, TimeOffset};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    Code, EventBytes, LaneQos, PayloadKey, QosKey, Rejection, Route, Seq, Timestamp, advice,
+    Code, EventBytes, LaneQos, PayloadKey, QosKey, Rejection, Route, Seq, Timestamp,
     first_proxy_hint,
 };
 
@@ -264,10 +264,7 @@ pub(super) fn limit_rejection(channel: &Channel, exceeded: ExceededLimit) -> Rej
             let (name, types) = (channel.name(), channel.offered_types().count());
             let message =
                 format!("the events of channel '{name}' have {types} types, which is the limit");
-            Rejection::new(Code::TooManyTypes, message).hint(format!(
-                "resend when events of some types were consumed and have left the history, or keep fewer with {}; put values that vary per event in the name or the fields, not in domain or type",
-                advice!(limit_history_events, name)
-            ))
+            Rejection::new(Code::TooManyTypes, message).hint(channel.types_hint())
         }
     }
 }

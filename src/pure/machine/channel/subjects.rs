@@ -74,7 +74,7 @@ impl Channel {
     }
 
     /// The QoS property `keep_last`.
-    pub(crate) fn keeps_last(&self) -> bool {
+    pub fn keeps_last(&self) -> bool {
         self.setting(QosKey::KEEP_LAST) != 0
     }
 

@@ -3,6 +3,7 @@
 mod clocks;
 mod differences;
 mod letters;
+mod near_limits;
 mod troubled;
 
 use std::cmp::Reverse;
@@ -46,6 +47,7 @@ impl AdminContext {
             add_channels(&mut overview, &machines, &principal, &query);
             add_webhooks(&mut overview, &machines, &principal, admin.webhook_handle());
             overview.letter_warnings = letters::warnings(machines.replicated(), &principal);
+            overview.limit_warnings = near_limits::warnings(&machines, &principal);
             if query.last_hour || query.last_hour_of.is_some() {
                 let channels = summed_channels(&machines, &principal, query.last_hour_of.as_ref());
                 overview.last_hour =

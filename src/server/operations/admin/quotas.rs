@@ -83,7 +83,7 @@ pub(super) fn draft_quota(name: Name, spec: QuotaSpec) -> Result<Draft, Rejectio
 }
 
 /// Whether a quota covers a channel that the principal may see, or one of its patterns.
-fn may_see(principal: &Principal, machine: &Machine, quota: &QuotaAccount) -> bool {
+pub(super) fn may_see(principal: &Principal, machine: &Machine, quota: &QuotaAccount) -> bool {
     let rights = principal.rights();
     let sets = [Right::Publish, Right::Append, Right::Consume, Right::Manage]
         .map(|right| rights.channels(right));
