@@ -117,7 +117,7 @@ impl Queue {
 
     fn restore(&self, channel: &Name) -> Restore {
         let (queue, channel) = (self.clone(), channel.clone());
-        Box::new(move || queue.clone().create_again(channel).boxed())
+        Box::new(move || queue.clone().create_again(channel.clone()).boxed())
     }
 
     async fn create_again(self, channel: Name) {
