@@ -96,6 +96,20 @@ func TestAWorkerCreatesItsRemovedChannelOfResultsAgainOrElseEnds(t *testing.T) {
 	equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 1})
 }
 
+func TestAJobThatPublishesUnderTheIDOfAnotherEventIsGivenUp(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[int](r, nil)
+	mails := r.name + "-mails"
+	check(r.EnsureChannel(r.ctx, mails, nil))
+	must(r.Publish(r.ctx, mails, "first", &PublishOptions{ID: "mail-17"}))
+	work(r, q, nil, func(ctx context.Context, job *Job[int]) error {
+		return job.Publish(ctx, mails, "other", &PublishOptions{ID: "mail-17"})
+	})
+	says(t, q.Result(r.ctx, must(q.Enqueue(r.ctx, 1, nil)), nil), "event 1, which is stored")
+	equal(t, len(r.history(mails)), 1)
+}
+
 type newUser struct {
 	warned
 	Token string

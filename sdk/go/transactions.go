@@ -87,6 +87,8 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 			}
 			w.client.log.Warn("a job is given back, because the worker stops and its events have no room", w.fields(t)...)
 			return verdict{action: "release"}
+		case e.Code == "id_conflict": // Retries would run the job until the id is forgotten, and then publish a second event.
+			return w.decide(t, GiveUp(e), nil)
 		default:
 			return w.backOff(t, e)
 		}

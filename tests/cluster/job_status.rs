@@ -82,6 +82,22 @@ async fn a_worker_creates_its_removed_channel_of_results_again_or_else_ends() {
     assert_eq!(own.backlog().await.unwrap().ready, 1);
 }
 
+#[tokio::test]
+async fn a_job_that_publishes_under_the_id_of_another_event_is_given_up() {
+    let cluster = cluster(1, &[]).await;
+    let queue = queue(&cluster, "", with_results()).await;
+    queue.enqueue(&job("a", "first")).await.unwrap();
+    let handle = async |running: Job| {
+        running.publish(Name::new("q").unwrap(), &job("a", "other"))?;
+        Ok::<_, JobError>(())
+    };
+    let worked = queue.worker().until_empty().run(handle);
+    tokio::time::timeout(SOON, worked).await.unwrap().unwrap();
+    let status = queue.status("a").await.unwrap();
+    assert_eq!((status.phase, status.attempts), (JobPhase::Failed, Some(1)));
+    assert!(status.reason.unwrap().contains("event 1, which is stored"));
+}
+
 /// A queue with results, whose channel keeps no event that has been settled.
 async fn queue_without_history(cluster: &Cluster) -> Queue {
     let queue = queue(cluster, "", with_results().channel_qos("history_events", 0)).await;

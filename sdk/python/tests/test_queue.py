@@ -504,3 +504,16 @@ def test_a_removed_channel_of_results_stops_no_worker_that_has_only_found_it(
     assert (ran, receipts.backlog().ready) == (list(range(1, 21)), 8)
     assert 1 <= caplog.text.count("acknowledged without its result") <= 2
     assert "failure could not be stored" in caplog.text
+
+
+def test_a_job_that_publishes_under_the_id_of_another_event_is_given_up(
+    client: Client, name: str
+) -> None:
+    queue = client.queue(name, keep_results="1d")
+    mails = client.queue(f"{name}.mails")
+    mails.enqueue("first", id="mail-17")
+    job = queue.enqueue(1)
+    queue.work(lambda job: job.publish(mails.name, "other", id="mail-17"), until_empty=True)
+    with pytest.raises(JobFailed, match="event 1, which is stored"):
+        queue.result(job)
+    assert (queue.status(job).attempts, mails.backlog().ready) == (1, 1)

@@ -117,7 +117,9 @@ export class Attempt {
         this.#log(`event ${pulled.seq} is given back: ${refusal.problem.message}`);
         return false;
       }
-      verdict = this.#fail(new AqueductError(refusal.problem, refusal.status));
+      const error = new AqueductError(refusal.problem, refusal.status);
+      // Retries would run the job until the id is forgotten, and then publish a second event.
+      verdict = error.code === "id_conflict" ? this.#giveUp(error) : this.#fail(error);
     }
     const isSettled = await source.leases.settle(pulled, verdict);
     const mayBeDead =

@@ -511,6 +511,15 @@ testIn([CLUSTER], "a worker creates its removed channel of results again, or els
   assert.deepEqual([(await queue.backlog()).ready, (await queue.status(second)).attempts], [1, 0]);
 });
 
+testIn([MEMORY, CLUSTER], "a job that publishes under another event's id is given up", async ({ client, name }) => {
+  const [queue, mails] = [client.queue(name, KEEP), client.queue(`${name}.mails`)];
+  await mails.enqueue("first", { id: "mail-17" });
+  const job = await queue.enqueue(1);
+  await queue.work((job) => job.publish(mails.name, "other", { id: "mail-17" }), drain);
+  await assert.rejects(queue.result(job), { name: "JobFailed", reason: /event 1, which is stored/ });
+  assert.deepEqual([(await queue.status(job)).attempts, (await mails.backlog()).ready], [1, 1]);
+});
+
 testIn([CLUSTER], "a queue that a quota leaves incomplete takes no job", async ({ client, name }) => {
   await api("PUT", `/v1/quotas/${name}`, JSON.stringify({ channels: [`${name}*`], max_channels: 1 }), 201);
   await assert.rejects(client.queue(name, KEEP).enqueue(1), { code: "not_allowed", quota: name });

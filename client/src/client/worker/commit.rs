@@ -9,7 +9,7 @@ use super::results::JobResults;
 use super::rules;
 use crate::client::transaction::commit;
 use crate::client::{Client, Committed, DeliveryToken, JobError, Transaction, TransactionError};
-use crate::types::{Code, Event, EventBytes, Rejection, TransactionItem, limits};
+use crate::types::{Cause, Code, Event, EventBytes, Rejection, TransactionItem, limits};
 
 /// The first and the longest pause of a job that waits for room.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
@@ -129,6 +129,9 @@ impl Finished<'_> {
                 } else {
                     stored = in_place_of_result(refused.job, &error.rejection.message);
                 }
+            } else if matches!(error.rejection.cause(), Some(Cause::IdConflict { .. })) {
+                // Retries would run the job until the id is forgotten, and then publish a second event.
+                return Err(Uncommitted::Refused(JobError::give_up(error)));
             } else {
                 return Err(Uncommitted::Refused(error.into()));
             }

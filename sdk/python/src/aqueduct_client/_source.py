@@ -13,7 +13,7 @@ from typing import Any
 
 from . import _json, _mistakes
 from ._admin import describe, properties
-from ._errors import AqueductError
+from ._errors import AqueductError, GiveUp
 from ._events import EVENTS_MAX, Outbox, encode, encode_for, read_delivery
 from ._handlers import Routes
 from ._job import Job, describe_error
@@ -331,6 +331,9 @@ class Source:
             self._worker.wake()
         elif refusal.cause is Cause.FULL:  # the worker stops, and the job is not to blame
             self.settle(job, None)
+        elif refusal.error.code == "id_conflict":
+            # Retries would run the job until the id is forgotten, and then publish a second event.
+            self.settle(job, job.verdict(GiveUp(str(refusal.error))))
         else:
             self.settle(job, job.verdict(refusal.error))
 
