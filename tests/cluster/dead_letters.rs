@@ -153,9 +153,12 @@ async fn at_the_default_limit_failed_jobs_wait_through_a_failover_until_letters_
     let said = both(&cluster.run(&["status"]).await);
     assert!(said.contains("no room left") && said.contains("dead replay default --all"), "{said}");
 
-    cluster.lines(&["qos", "set", "default", "max_queue_length=5"]).await;
+    let cancelled = run(&cluster, &format!("jobs cancel default w --id {}", jobs[0]["seq"])).await;
+    assert_eq!(cancelled["jobs"][0]["was"], "waiting", "{cancelled}");
+
+    cluster.lines(&["qos", "set", "default", "max_queue_length=4"]).await;
     assert_eq!(run(&cluster, "dead replay default 1..10").await["replayed"], 10);
     let letters = run(&cluster, "dead ls default --limit 1").await;
-    assert_eq!([&letters["kept"], &letters["pushed_out"]], [99_995, 0]);
+    assert_eq!([&letters["kept"], &letters["pushed_out"]], [99_994, 0]);
     assert_eq!(ledger(&cluster, "w").await["pending"], 10);
 }

@@ -190,7 +190,7 @@ browserTest("each state has its list and count, and a dead job shows its stack t
   await tab.find("button", "3 waiting").waitFor();
 });
 
-browserTest("a spent job is listed with its reason, and has no actions", async (open) => {
+browserTest("a spent job is listed with its reason, and can only be cancelled", async (open) => {
   const proxy = await queue("stalled", ["one"]);
   await pull(proxy);
   // `tests/cluster/dead_letters.rs` has a channel whose dead letters are full.
@@ -203,7 +203,7 @@ browserTest("a spent job is listed with its reason, and has no actions", async (
   await tab.page.route(/\/mail\/jobs\?/, (route) => route.fulfill({ json }));
   await tab.find("button", "1 spent").waitFor();
   await tab.row(ERROR).getByText("waits for room among the dead letters").waitFor();
-  assert.doesNotMatch(await tab.row(ERROR).innerText(), /Give up|Cancel/);
+  assert.deepEqual(await tab.row(ERROR).locator(".actions button").allTextContents(), ["Cancel"]);
 });
 
 browserTest("the page of a full channel says so, and what to do", async (open) => {

@@ -150,7 +150,11 @@ impl Dispatcher {
         if !self.is_settled(view, proxy, seq) {
             return Ok(());
         }
-        let message = format!("event {seq} is not pending for this proxy");
+        let message = if view.spent(proxy) > 0 && view.is_dead_letter(proxy, seq) {
+            format!("event {seq} was given up: it is a dead letter, or waits for room among them")
+        } else {
+            format!("event {seq} is not pending for this proxy")
+        };
         Err(Rejection::new(Code::AlreadySettled, message)
             .hint("`explain` says what became of it; `dead replay` retries a dead letter"))
     }

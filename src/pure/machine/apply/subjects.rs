@@ -84,8 +84,21 @@ impl Machine {
         let proxies: Vec<ProxyId> = self.proxies(id).map(Proxy::id).collect();
         for proxy in proxies {
             events.iter().for_each(|seq| self.make_obsolete(proxy, *seq));
+            self.skip_spent(proxy, &events);
         }
         events.pop()
+    }
+
+    /// Skips the spent jobs among cancelled events. The leader would not, because it takes them for settled.
+    fn skip_spent(&mut self, id: ProxyId, cancelled: &[Seq]) {
+        let Ok((proxy, channel)) = self.proxy_and_channel(id) else { return };
+        let spent: SeqRanges =
+            cancelled.iter().copied().filter(|seq| proxy.spent.contains(*seq)).collect();
+        if !spent.is_empty() {
+            channel.free_ids(spent.iter());
+            // The proxy exists, so this cannot be refused.
+            let _ = self.purge(id, &spent);
+        }
     }
 
     fn make_obsolete(&mut self, id: ProxyId, seq: Seq) {

@@ -226,7 +226,7 @@ fn a_spent_job_in_a_sealed_page_asks_for_it_only_when_there_is_room() {
 }
 
 #[test]
-fn a_spent_job_whose_subject_is_cancelled_stays_spent_through_a_restart() {
+fn a_spent_job_whose_subject_is_cancelled_is_skipped_and_makes_no_letter() {
     let mut world = world_with(&[KEEP_LATEST]);
     world.apply(Command::BeginProtocol19).unwrap();
     publish(&mut world, &Vec::from_iter((1..=12).map(|seq| event(&seq.to_string(), 0))));
@@ -234,5 +234,7 @@ fn a_spent_job_whose_subject_is_cancelled_stays_spent_through_a_restart() {
     let before = counts(&mut world);
     assert!(world.proxy().spent().contains(12));
     world.apply(cancel_pending("12")).unwrap();
-    assert_eq!(counts(&mut world), before);
+    assert_eq!(counts(&mut world), [before[0], before[1] - 1, before[2]]);
+    assert!(!world.machine.is_pending(PROXY, 12));
+    assert_eq!(world.proxy().counts().get(Outcome::Skipped), 1);
 }

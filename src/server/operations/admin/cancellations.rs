@@ -14,9 +14,11 @@ use super::rejections::no_longer_leader;
 use super::scan::{Candidates, Criteria, Selected};
 use crate::core::access::{Need, Principal};
 use crate::core::delivery::committed_cancellation;
-use crate::core::machine::{CancelledJobs, Channel, Command, Proxy};
+use crate::core::machine::{CancelledJobs, Channel, Command, Proxy, Settle, SettlePart};
 use crate::support::reports::id_filter;
-use crate::types::{Code, Name, ProxyId, QosKey, Rejection, Right, Seq, advice, limits};
+use crate::types::{
+    Code, Name, Outcome, ProxyId, QosKey, Rejection, Right, Seq, SeqRanges, advice, limits,
+};
 use crate::wire::admin::{JobRef, JobStage, JobsCancelled};
 
 /// How long the id of a cancelled job is known in a channel without results.
@@ -44,10 +46,12 @@ impl AdminContext {
         let ids = self.id_hashes(channel, &seqs).await?;
         let begun = self.delivery().begin_cancellations(id, seqs.clone());
         let (stages, tenure) = begun.await.ok_or_else(no_longer_leader)?;
+        let spent = self.skip_spent(channel, name, &seqs).await?;
         self.await_settlements(tenure, id, seqs.clone()).await?;
         let checked = self.read_proxy(channel, name, |machine, _, proxy| {
             let mut cancelled = JobsCancelled::default();
             for (seq, was) in seqs.iter().zip(stages) {
+                let was = if spent.contains(*seq) { JobStage::Waiting } else { was };
                 cancelled.jobs.push(committed_cancellation(machine, proxy, *seq, was)?);
             }
             Ok(cancelled)
@@ -57,6 +61,30 @@ impl AdminContext {
         let jobs = now_skipped.filter_map(|job| Some((job.seq, *ids.get(&job.seq)?)));
         self.note_cancelled(channel, id, jobs.collect()).await.map_err(after_change)?;
         Ok(cancelled)
+    }
+
+    /// Skips the spent ones among these jobs, which the dispatcher takes for settled. Returns them.
+    async fn skip_spent(
+        &self,
+        channel: &Name,
+        name: &Name,
+        seqs: &[Seq],
+    ) -> Result<SeqRanges, Rejection> {
+        let (spent, settle) = self.read_proxy(channel, name, |_, _, proxy| {
+            let spent: SeqRanges =
+                seqs.iter().copied().filter(|seq| proxy.spent().contains(*seq)).collect();
+            let part = SettlePart {
+                outcome: Outcome::Skipped,
+                sequences: spent.clone(),
+                reason: String::new(),
+            };
+            let (revision, fencing) = (proxy.revision(), proxy.fencing());
+            Ok((spent, Settle { proxy: proxy.id(), revision, fencing, parts: vec![part] }))
+        })?;
+        if !spent.is_empty() {
+            self.execute_unchecked(Command::Settle(settle)).await?;
+        }
+        Ok(spent)
     }
 
     /// The hashes of the ids of those of these events that can be read.

@@ -36,7 +36,7 @@ pub(super) struct Stored {
 pub(in crate::operations::admin) struct Found {
     pub id: String,
     pub job: Option<Candidate>,
-    /// The pending jobs with the id that the search has met.
+    /// The pending jobs with the id that the search has met, including spent ones.
     pub pending: Vec<Seq>,
     /// Why a pending job with the id may have been missed.
     pub unreadable: Option<Rejection>,
@@ -204,13 +204,11 @@ impl AdminContext {
         if job.is_none() && outcome.is_none() {
             unread_event.clone().or_else(unread_letter).map_or(Ok(()), Err)?;
         }
-        let pending = candidates.iter().filter(|job| job.fate == Fate::Pending);
-        Ok(Some(Found {
-            id: id.into(),
-            job,
-            pending: pending.map(|job| job.seq).collect(),
-            unreadable: unread_event,
-            outcome,
-        }))
+        let pending: Vec<Seq> = self.read_proxy(channel, proxy, |_, _, of| {
+            let is_pending =
+                |job: &&Candidate| job.fate == Fate::Pending || of.spent().contains(job.seq);
+            Ok(candidates.iter().filter(is_pending).map(|job| job.seq).collect())
+        })?;
+        Ok(Some(Found { id: id.into(), job, pending, unreadable: unread_event, outcome }))
     }
 }

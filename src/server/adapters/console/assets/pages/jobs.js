@@ -161,10 +161,9 @@ function about(job) {
 }
 
 function jobActions(proxy, job) {
-  if (job.state === "spent") return null;
   const about = `job ${job.seq}`;
   return actions(
-    may("manage", proxy.channel) && [
+    may("manage", proxy.channel) && job.state !== "spent" && [
       job.state === "delayed" && button("Start now", () => start(proxy, job), { kind: "quiet small", about }),
       (job.state === "running" || job.state === "retrying") &&
         button("Retry now", () => retry(proxy, job), { kind: "quiet small", about }),
