@@ -153,6 +153,7 @@ async fn at_the_default_limit_failed_jobs_wait_through_a_failover_until_letters_
     let said = both(&cluster.run(&["status"]).await);
     assert!(said.contains("no room left") && said.contains("dead replay default --all"), "{said}");
 
+    assert!(cluster.lines(&["sub", "default", "--name", "w", "--until", "now"]).await.is_empty());
     let cancelled = run(&cluster, &format!("jobs cancel default w --id {}", jobs[0]["seq"])).await;
     assert_eq!(cancelled["jobs"][0]["was"], "waiting", "{cancelled}");
 

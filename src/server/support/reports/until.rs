@@ -10,7 +10,9 @@ use crate::client::{AdminClient, AdminError, Delivery, SubscribeOptions};
 use crate::support::event_times::now_ms;
 use crate::transport::Network;
 use crate::types::parse::End;
-use crate::types::{Name, QosKey, Rejection, Seq, SeqRange, SeqRanges, Side, Start};
+use crate::types::{
+    JobQuery, JobState, Name, QosKey, Rejection, Seq, SeqRange, SeqRanges, Side, Start, limits,
+};
 use crate::wire::admin::{EventPage, EventQuery, RetainedEvent, Target, UnreadableEvent};
 
 /// The silence after which a reader asks. It doubles up to [`PAUSE_MAX`] while nothing arrives.
@@ -204,6 +206,9 @@ impl Until {
             {
                 self.unreadable = unreadable.filter(|event| event.seq == first).cloned();
                 self.rest.from = Start::Seq(first);
+                if self.unreadable.is_none() && self.pass_spent_jobs(first).await {
+                    continue;
+                }
                 return Ok(false);
             }
             let next = self.received.around(page.next).map_or(page.next, |run| run.last + 1);
@@ -212,6 +217,23 @@ impl Until {
                 return Ok(page.end > last);
             }
         }
+    }
+
+    /// Counts the proxy's spent jobs from `first` on as received, because they are pending but never come.
+    /// Returns whether `first` is one.
+    async fn pass_spent_jobs(&mut self, first: Seq) -> bool {
+        let Some(proxy) = &self.rest.proxy else { return false };
+        let mut query = JobQuery::default();
+        (query.from, query.max) = (first, 1);
+        // A node of protocol 18 does not know the state, and has no such jobs.
+        let page = self.admin.jobs(&self.channel, proxy, query).await;
+        if !page.is_ok_and(|page| page.value.activity.spent > 0) {
+            return false;
+        }
+        (query.state, query.max) = (Some(JobState::Spent), limits::JOBS_PER_REQUEST_MAX);
+        let Ok(page) = self.admin.jobs(&self.channel, proxy, query).await else { return false };
+        page.value.jobs.iter().for_each(|job| self.received.insert(job.seq));
+        self.received.contains(first)
     }
 
     /// Whether the reader waits for an event: not if it has had it, if the event's start time is
