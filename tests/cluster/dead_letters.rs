@@ -158,6 +158,10 @@ async fn at_the_default_limit_failed_jobs_wait_through_a_failover_until_letters_
     assert_eq!(cancelled["jobs"][0]["was"], "waiting", "{cancelled}");
 
     cluster.lines(&["qos", "set", "default", "max_queue_length=4"]).await;
+    let said = both(&cluster.run(&["pub", "default", "refused", "--timeout", "1"]).await);
+    assert!(said.contains("its dead letters have no room"), "{said}");
+    let said = both(&cluster.run(&["dead", "replay", "default", "--reason", "no such"]).await);
+    assert!(said.contains("become dead letters next: 4"), "{said}");
     assert_eq!(run(&cluster, "dead replay default 1..10").await["replayed"], 10);
     let letters = run(&cluster, "dead ls default --limit 1").await;
     assert_eq!([&letters["kept"], &letters["pushed_out"]], [99_994, 0]);

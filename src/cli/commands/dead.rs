@@ -16,7 +16,7 @@ use crate::support::{confirm, connect, output};
 use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{
     Answer, DeadLetterDetail, DeadLetterFilter, DeadLetterOutcome, DeadLetterReport,
-    DeadLetterResult, DeadLettersDone, DeadLettersFound,
+    DeadLetterResult, DeadLettersDone, DeadLettersFound, OverviewQuery,
 };
 
 /// Runs a `dead` command.
@@ -220,7 +220,10 @@ async fn apply(
 ) -> Result<Exit, Failure> {
     let channel = &selection.channel;
     let filter = selection.matching.filter();
-    let done = if selection.all || !filter.is_empty() {
+    let is_whole = selection.all || !filter.is_empty();
+    // Afterwards, some of them are letters already.
+    let spent = if is_whole { spent_jobs(admin, channel).await } else { 0 };
+    let done = if is_whole {
         apply_to_all(admin, channel, &filter, through, action).await?
     } else {
         apply_to_named(admin, channel, &selection.letters, action).await?
@@ -231,7 +234,24 @@ async fn apply(
         done_text(&done)
     };
     output::result(common.output, &done, |_| readable);
+    if spent > 0 {
+        let message = format!(
+            "jobs that were given up and waited for room are not included, and become dead letters next: {}",
+            output::count(spent)
+        );
+        output::warn(&message, "run the command again until it finds no letter");
+    }
     Ok(if done.refused + done.unknown > 0 { Exit::Refused } else { Exit::Ok })
+}
+
+/// How many jobs wait for room among a channel's dead letters. A failure here must not keep them from getting it.
+async fn spent_jobs(admin: &Admin, channel: &Name) -> u64 {
+    let mut totals_only = OverviewQuery::default();
+    totals_only.max = 0;
+    let Ok(overview) = admin.overview(&totals_only).await else { return 0 };
+    let mut warnings = overview.value.letter_warnings.iter();
+    let own = warnings.find(|of| of.channel == *channel || of.channel.dead_letter() == *channel);
+    own.map_or(0, |warning| warning.spent)
 }
 
 /// Applies the action to the named dead letters, in batches of the largest allowed size.

@@ -88,8 +88,10 @@ impl Cause {
                 format!("channel '{name}' is full: "),
                 format!(
                     "resend when its consumers have caught up, or raise the limit; if nobody uses \
-                     one of its proxies, run {}",
-                    advice_text!(proxy_rm)
+                     one of its proxies, run {}; if {} says that its dead letters have no room, \
+                     replay or drop them",
+                    advice_text!(proxy_rm),
+                    advice_text!(status)
                 ),
             ),
             Cause::IndexBuilding { .. } => (
