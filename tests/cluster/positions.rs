@@ -30,6 +30,10 @@ async fn sub_reads_from_a_position_until_another() {
         let lines = run(&cluster, &format!("sub c {flags}")).await;
         assert_eq!(Vec::from_iter(seqs(&lines)), expected, "{flags}");
     }
+    run(&cluster, "pub c urgent --priority 5").await;
+    let output = cluster.run(&["sub", "c", "--name", "f", "--from", "all", "--until", "1"]).await;
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && said.contains("order_policy to fifo"), "{said}");
 }
 
 #[tokio::test]

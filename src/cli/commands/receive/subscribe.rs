@@ -207,6 +207,7 @@ impl Run<'_> {
         let next_check = || flags.until.is_none().then(|| Instant::now() + SILENCE_CHECKED);
         let mut check_at = next_check();
         let mut check = Fuse::terminated();
+        let mut is_outranked = false;
         while self.left > 0 {
             let most = self.left.min(at_once.into()) as u32;
             let pause = self.until.as_ref().map(Until::pause);
@@ -255,6 +256,15 @@ impl Run<'_> {
             let (batch, beyond): (Vec<_>, Vec<_>) = batch.into_iter().partition(|delivery| {
                 self.until.as_mut().is_none_or(|until| until.admits(delivery))
             });
+            if beyond.iter().any(|delivery| delivery.event.qos().priority > 0)
+                && self.flags.name.is_some()
+                && !std::mem::replace(&mut is_outranked, true)
+            {
+                notes::say(
+                    "warning: events after --until have a priority, so they can come first and keep the \
+                     earlier ones back; leave out --until, or set the proxy's order_policy to fifo",
+                );
+            }
             let beyond: Vec<Seq> = beyond.iter().map(|delivery| delivery.seq).collect();
             let _leases = (!beyond.is_empty()).then(|| settler.keep_leased(&beyond));
             self.left -= batch.len() as u64;
