@@ -4,9 +4,9 @@
 use super::batch;
 use super::filters::{PROXY, World};
 use super::stored::sample;
-use super::subjects::{CHANNEL, publish};
+use super::subjects::{CHANNEL, add_proxy, channel, publish};
 use crate::machine::{Batch, Command, Machine};
-use crate::types::{DedupKey, Event, Name, Outcome, QosKey, Tenure, Timestamp};
+use crate::types::{DedupKey, Event, Name, Outcome, QosKey, Subscription, Tenure, Timestamp};
 
 /// The stored state of this version, which must be that of `world`.
 fn stored(world: &World, version: u8) -> World {
@@ -45,4 +45,19 @@ fn the_stored_snapshots_are_read() {
     let world = stored(&world, 43);
     assert_eq!(world.machine.spent_jobs(CHANNEL), 1);
     assert!(world.machine.is_pending(PROXY, 11));
+}
+
+#[test]
+fn the_stored_snapshot_with_events_that_were_passed_over_is_read() {
+    let mut world = World::new(None);
+    world.apply(Command::BeginProtocol19).unwrap();
+    world.apply(Command::DeleteProxy { proxy: PROXY }).unwrap();
+    // More bytes than the default history has.
+    for _ in 0..65 {
+        publish(&mut world, &[Event::of_body(vec![0_u8; 256 << 10])]);
+    }
+    add_proxy(&mut world, Subscription::default());
+    let mut world = stored(&world, 44);
+    world.publish(1);
+    assert!(channel(&world).keeps_passed_over() && channel(&world).retains(1));
 }
