@@ -14,7 +14,8 @@ type QueueOptions struct {
 	_ struct{}
 	// KeepResults keeps results and progress for so long, in the channel NAME.results.
 	KeepResults time.Duration
-	// QoS has properties of the proxy "workers". By default a job has 25 attempts, with delays that double up to an hour.
+	// QoS has properties of the proxy "workers". By default a job has 25 attempts, or no limit if the queue keeps
+	// an order, with delays that double up to an hour.
 	QoS QoS
 	// ChannelQoS has properties of the channel.
 	ChannelQoS QoS
@@ -50,6 +51,9 @@ func NewQueue[T any](ctx context.Context, client *Client, name string, options *
 	defaults := queueQoS()
 	// A proxy's own default would hide what the program has given for the channel.
 	maps.DeleteFunc(defaults, func(name string, _ any) bool { return o.ChannelQoS[name] != nil })
+	if keepsOrder(o.ChannelQoS) {
+		delete(defaults, "max_deliveries")
+	}
 	proxy := proxyPath(name, queueProxy)
 	q := &Queue[T]{client: client, name: name, update: o.Update, acceptLosses: o.AcceptLosses, parts: []queuePart{
 		{path: channelPath(name), report: channelPath(name) + "/qos", qos: maps.Clone(o.ChannelQoS)},
@@ -77,6 +81,9 @@ func (q *Queue[T]) ensure(ctx context.Context, call caller, parts []queuePart, i
 		if e.has(404) {
 			all := QoS{}
 			maps.Copy(all, p.defaults)
+			if keepsOrder(p.qos) {
+				delete(all, "max_deliveries")
+			}
 			maps.Copy(all, p.qos)
 			e = call.ensure(ctx, p.path, ProxyOptions{QoS: all, Start: p.start})
 			// A quota refuses with the same status as a missing right, and then the part is certainly missing.
@@ -128,6 +135,13 @@ func (q *Queue[T]) apply(ctx context.Context, call caller, p queuePart, isWorker
 	}
 	unchosen := maps.Clone(p.qos)
 	maps.DeleteFunc(unchosen, func(name string, _ any) bool { return chosen[plainName(name)] })
+	isNamed := chosen["maxdeliveries"]
+	for name := range p.qos {
+		isNamed = isNamed || plainName(name) == "maxdeliveries"
+	}
+	if p.defaults["max_deliveries"] != nil && !isNamed && keepsOrder(unchosen) {
+		unchosen["max_deliveries"] = 0
+	}
 	if e := ensure(unchosen, true); e != nil {
 		return e
 	}
@@ -144,6 +158,17 @@ func (q *Queue[T]) apply(ctx context.Context, call caller, p queuePart, isWorker
 
 func (q *Queue[T]) warnOfKept(reason, hint string) {
 	q.client.warn(fmt.Sprintf("the queue %q keeps its present settings: %s", q.name, reason), "hint", hint)
+}
+
+// keepsOrder says whether a queue gets no limit of attempts, which would let later jobs pass.
+func keepsOrder(qos QoS) bool {
+	for name, value := range qos {
+		switch plainName(fmt.Sprint(name, "=", value)) {
+		case "orderbykey=true", "exclusiveconsumer=true", "maxinflight=1":
+			return true
+		}
+	}
+	return false
 }
 
 // guarded creates the queue once more if a call finds it removed.

@@ -110,6 +110,21 @@ func TestAJobThatPublishesUnderTheIDOfAnotherEventIsGivenUp(t *testing.T) {
 	equal(t, len(r.history(mails)), 1)
 }
 
+func TestAQueueThatKeepsAnOrderHasNoLimitOfAttempts(t *testing.T) {
+	t.Parallel()
+	for _, isNew := range []bool{true, false} {
+		r := connect(t)
+		if !isNew {
+			queueOf[int](r, nil)
+		}
+		queueOf[int](r, QoS{"order_by_key": true})
+		w := &worker{client: r.Client, path: proxyPath(r.name, queueProxy)}
+		w.maxDeliveries.Store(-1)
+		check(w.readSettings(r.ctx, r.call).orNil())
+		equal(t, int(w.maxDeliveries.Load()), 0)
+	}
+}
+
 type newUser struct {
 	warned
 	Token string

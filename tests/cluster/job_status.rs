@@ -98,6 +98,24 @@ async fn a_job_that_publishes_under_the_id_of_another_event_is_given_up() {
     assert!(status.reason.unwrap().contains("event 1, which is stored"));
 }
 
+#[tokio::test]
+async fn a_queue_that_keeps_an_order_has_no_limit_of_attempts() {
+    let cluster = cluster(1, &[]).await;
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
+    for is_new in [true, false] {
+        if !is_new {
+            run(&cluster, "channel rm q --yes").await;
+            queue(&cluster, "", QueueOptions::default()).await.ensure().await.unwrap();
+        }
+        let ordered = QueueOptions::default().qos("order_by_key", true);
+        queue(&cluster, "", ordered).await.ensure().await.unwrap();
+        let proxy = http.get("/v1/channels/q/proxies/workers").await.json(200);
+        let mut properties = proxy["properties"].as_array().unwrap().iter();
+        let attempts = properties.find(|of| of["property"] == "max_deliveries").unwrap();
+        assert_eq!(attempts["effective"], 0, "{is_new}");
+    }
+}
+
 /// A queue with results, whose channel keeps no event that has been settled.
 async fn queue_without_history(cluster: &Cluster) -> Queue {
     let queue = queue(cluster, "", with_results().channel_qos("history_events", 0)).await;

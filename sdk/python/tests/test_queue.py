@@ -24,6 +24,9 @@ from aqueduct_client import (
     NewEvent,
     _mistakes,
 )
+from aqueduct_client._admin import describe, properties
+from aqueduct_client._runtime import complete
+from aqueduct_client._session import proxy_route
 from aqueduct_client.testing import AsyncMemoryClient, MemoryClient
 
 
@@ -517,3 +520,14 @@ def test_a_job_that_publishes_under_the_id_of_another_event_is_given_up(
     with pytest.raises(JobFailed, match="event 1, which is stored"):
         queue.result(job)
     assert (queue.status(job).attempts, mails.backlog().ready) == (1, 1)
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+def test_a_queue_that_keeps_an_order_has_no_limit_of_attempts(
+    client: Client, name: str, is_new: bool
+) -> None:
+    if not is_new:
+        client.queue(name).ensure()
+    client.queue(name, qos={"order_by_key": True}).ensure()
+    report = complete(client._session().call(describe(proxy_route(name, "workers"))))
+    assert properties(report)["max_deliveries"] == 0

@@ -46,7 +46,7 @@ function proxyPart(channel: string, qos: Qos, ofChannel: Qos): Part {
   const ensure: Part["ensure"] = (send, qos, changes) => ensureProxy(send, path, { qos, ...changes, start: "all" });
   // A proxy's own default would hide what the program has given for the channel.
   const defaults = Object.fromEntries(Object.entries(QUEUE.qos).filter(([name]) => !(name in ofChannel)));
-  return { report: path, qos, defaults, ensure };
+  return { report: path, qos, defaults: forOrder(defaults, ofChannel), ensure };
 }
 
 /** Resolves with the refusal of a call if it has one of these statuses. */
@@ -71,7 +71,21 @@ async function unchosen(send: Send, part: Part): Promise<Qos> {
   for (const [name, value] of Object.entries(part.defaults)) {
     if (!(await refusalOf(part.ensure(send, { [name]: value }), 403, 409))) chosen.delete(plainName(name));
   }
-  return Object.fromEntries(Object.entries(part.qos).filter(([name]) => !chosen.has(plainName(name))));
+  const qos = Object.fromEntries(Object.entries(part.qos).filter(([name]) => !chosen.has(plainName(name))));
+  const isNamed = [...chosen, ...Object.keys(part.qos).map(plainName)].includes("maxdeliveries");
+  return "max_deliveries" in part.defaults && !isNamed && keepsOrder(qos) ? { ...qos, max_deliveries: 0 } : qos;
+}
+
+function keepsOrder(qos: Qos): boolean {
+  const orders = ["orderbykey=true", "exclusiveconsumer=true", "maxinflight=1"];
+  return Object.entries(qos).some(([name, value]) => orders.includes(plainName(`${name}=${String(value)}`)));
+}
+
+/** A queue that keeps an order has no limit of attempts, which would let later jobs pass. */
+function forOrder(defaults: Qos, given: Qos): Qos {
+  return Object.fromEntries(
+    Object.entries(defaults).filter(([name]) => name !== "max_deliveries" || !keepsOrder(given)),
+  );
 }
 
 /** The settings of a queue. */
@@ -122,7 +136,11 @@ export class QueueSetup {
     // The user may still have the right for its own call, which otherwise says what is lacking.
     if (unseen?.status === 403) return;
     if (unseen) {
-      const refusal = await refusalOf(part.ensure(send, { ...part.defaults, ...part.qos }), 403, 409);
+      const refusal = await refusalOf(
+        part.ensure(send, { ...forOrder(part.defaults, part.qos), ...part.qos }),
+        403,
+        409,
+      );
       // A quota refuses with the same status as a missing right, and then the part is certainly missing.
       if (!refusal || (refusal.status === 403 && !refusal.quota && part.isOptional)) return;
       // Otherwise another process has just created it.

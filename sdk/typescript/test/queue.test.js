@@ -520,6 +520,15 @@ testIn([MEMORY, CLUSTER], "a job that publishes under another event's id is give
   assert.deepEqual([(await queue.status(job)).attempts, (await mails.backlog()).ready], [1, 1]);
 });
 
+testIn([CLUSTER], "a queue that keeps an order has no limit of attempts", async ({ client, name }) => {
+  await client.queue(`${name}.old`).ensure();
+  for (const queue of [name, `${name}.old`]) {
+    await client.queue(queue, { qos: { order_by_key: true } }).ensure();
+    const { properties } = await api("GET", `${queue}/proxies/workers`);
+    assert.equal(properties.find(({ property }) => property === "max_deliveries").effective, 0);
+  }
+});
+
 testIn([CLUSTER], "a queue that a quota leaves incomplete takes no job", async ({ client, name }) => {
   await api("PUT", `/v1/quotas/${name}`, JSON.stringify({ channels: [`${name}*`], max_channels: 1 }), 201);
   await assert.rejects(client.queue(name, KEEP).enqueue(1), { code: "not_allowed", quota: name });

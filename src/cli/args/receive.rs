@@ -69,7 +69,7 @@ pub struct Handling {
     /// event; any other counts as a failed delivery. The lease is renewed while COMMAND runs.
     ///
     /// A failed event comes again after the consumer's redelivery_delay. Without one, the pause
-    /// doubles from a second to a minute, or to its redelivery_delay_max.
+    /// doubles from a second to an hour, or to its redelivery_delay_max.
     ///
     /// COMMAND and its children get SIGTERM, and SIGKILL two seconds later, if the job is cancelled
     /// or loses its lease, at --job-timeout, and 25 seconds after a signal to stop.

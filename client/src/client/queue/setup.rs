@@ -16,6 +16,7 @@ use crate::types::{
 use crate::wire::admin::{AdminServiceRequest, ProxySpec, QosSpec, Target};
 
 pub(super) const PROXY: &str = "workers";
+const ATTEMPTS: &str = "max_deliveries";
 /// The settings of a new proxy.
 pub(super) const PROXY_QOS: [(&str, &str); 2] =
     [("max_deliveries", "25"), ("redelivery_delay_max", "1h")];
@@ -36,8 +37,8 @@ pub(super) enum Role {
 pub struct QueueOptions {
     /// How long results and progress are kept, in the channel `NAME.results`. Default: they are not.
     pub keep_results: Option<Duration>,
-    /// The properties of the proxy `workers`. A new one also gets `max_deliveries=25` and
-    /// `redelivery_delay_max=1h`.
+    /// The properties of the proxy `workers`. A new one also gets `redelivery_delay_max=1h`, and
+    /// `max_deliveries=25` unless it keeps an order.
     pub qos: QosSpec,
     /// The properties of the channel.
     pub channel_qos: QosSpec,
@@ -101,8 +102,10 @@ impl QueueOptions {
         let target = Target::Channel { channel: channel.clone() };
         self.ensure_part(admin, target, &[], &self.channel_qos, role).await?;
         // A proxy's own default would hide what the caller has given for the channel.
-        let defaults =
-            PROXY_QOS.into_iter().filter(|(name, _)| !self.channel_qos.contains_key(*name));
+        let is_ordered = keeps_order(&self.channel_qos);
+        let defaults = PROXY_QOS.into_iter().filter(|(name, _)| {
+            !(self.channel_qos.contains_key(*name) || (is_ordered && *name == ATTEMPTS))
+        });
         let target = Target::Proxy { channel: channel.clone(), proxy: proxy.clone() };
         self.ensure_part(admin, target, &Vec::from_iter(defaults), &self.qos, role).await?;
         self.ensure_results(admin, results, role).await
@@ -151,6 +154,9 @@ impl QueueOptions {
                 let mut qos = QosSpec::from_iter(
                     defaults.iter().map(|&(name, value)| (name.into(), value.into())),
                 );
+                if keeps_order(given) {
+                    qos.remove(ATTEMPTS);
+                }
                 qos.extend(given.clone());
                 create(admin, &target, qos).await?;
                 // Another process may have been quicker, with other values.
@@ -169,8 +175,14 @@ impl QueueOptions {
                 changed => return changed,
             }
         }
-        let (chosen, unchosen): (QosSpec, QosSpec) =
+        let (chosen, mut unchosen): (QosSpec, QosSpec) =
             differing.into_iter().partition(|(name, _)| is_chosen(&values, name, defaults));
+        let is_named = is_chosen(&values, ATTEMPTS, defaults)
+            || given.keys().any(|name| name.parse::<QosKey>().ok() == Some(QosKey::MAX_DELIVERIES));
+        let has_default = defaults.iter().any(|(name, _)| *name == ATTEMPTS);
+        if has_default && !is_named && keeps_order(&unchosen) {
+            unchosen.insert(ATTEMPTS.into(), "0".into());
+        }
         if !unchosen.is_empty() {
             self.change(admin, &target, &unchosen, role).await?;
         }
@@ -205,6 +217,14 @@ impl QueueOptions {
             changed => changed.map(drop),
         }
     }
+}
+
+/// Whether a queue gets no limit of attempts, which would let later jobs pass.
+fn keeps_order(qos: &QosSpec) -> bool {
+    qos.iter().any(|(name, text)| {
+        let plain = format!("{name}={text}").replace(['_', '-'], "").to_lowercase();
+        matches!(plain.as_str(), "orderbykey=true" | "exclusiveconsumer=true" | "maxinflight=1")
+    })
 }
 
 /// Refuses a bare number that loses something if it was not meant as milliseconds.

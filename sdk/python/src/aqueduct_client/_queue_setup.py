@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from . import _admin, _mistakes
 from ._admin import Changes, Qos
@@ -16,6 +16,7 @@ T = TypeVar("T")
 
 EXISTS = ("channel_exists", "proxy_exists")
 GONE = ("unknown_channel", "unknown_proxy")
+ORDERS = (("orderbykey", "true"), ("exclusiveconsumer", "true"), ("maxinflight", "1"))
 
 Ensure = Callable[[Qos, Changes], Awaitable[None]]
 
@@ -59,6 +60,7 @@ class QueueSetup:
         await ensure(f"{route(self.name)}/qos", channel, {}, self._channel_qos)
         # A proxy's own default would hide what the caller has given for the channel.
         defaults = {name: of for name, of in QUEUE_QOS.items() if name not in self._channel_qos}
+        defaults = _for_order(defaults, self._channel_qos)
         await ensure(self.path, partial(self._proxy, session), defaults, self._qos)
         await self.ensure_results(session, is_worker)
         self._is_ensured = True
@@ -86,7 +88,7 @@ class QueueSetup:
         is_optional: bool = False,
     ) -> None:
         """The defaults count only for what is new. `path` reports the properties."""
-        refusal = await _refusal(ensure({**defaults, **given}, Changes()))
+        refusal = await _refusal(ensure({**_for_order(defaults, given), **given}, Changes()))
         if refusal is None:
             return
         # This is refused unless the user can see that it exists.
@@ -138,7 +140,22 @@ async def _unchosen(session: Session, path: str, ensure: Ensure, defaults: Qos, 
     for name, default in defaults.items():
         if not await _refusal(ensure({name: default}, Changes())):
             chosen.discard(_admin.plain_name(name))
-    return {name: of for name, of in given.items() if _admin.plain_name(name) not in chosen}
+    unchosen = {name: of for name, of in given.items() if _admin.plain_name(name) not in chosen}
+    is_named = "maxdeliveries" in chosen | set(map(_admin.plain_name, given))
+    if "max_deliveries" in defaults and not is_named and _keeps_order(unchosen):
+        unchosen["max_deliveries"] = 0
+    return unchosen
+
+
+def _keeps_order(qos: Qos) -> bool:
+    given = {(_admin.plain_name(name), str(of).lower()) for name, of in qos.items()}
+    return not given.isdisjoint(ORDERS)
+
+
+def _for_order(defaults: Qos, given: Qos) -> dict[str, Any]:
+    """A queue that keeps an order has no limit of attempts, which would let later jobs pass."""
+    omitted = "max_deliveries" if _keeps_order(given) else None
+    return {name: of for name, of in defaults.items() if name != omitted}
 
 
 def _needs_consent(error: AqueductError) -> bool:
