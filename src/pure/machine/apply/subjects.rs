@@ -78,9 +78,7 @@ impl Machine {
         events.dedup();
         events.retain(|seq| !channel.is_cancelled(*seq));
         events.iter().for_each(|seq| channel.slots.subjects.cancel(*seq));
-        // No proxy will skip these, which is what frees the ids of the others.
-        let unclaimed = Vec::from_iter(events.iter().filter(|seq| channel.is_unclaimed(**seq)));
-        channel.free_ids(unclaimed.into_iter().map(|seq| SeqRange::one(*seq)));
+        channel.free_ids(events.iter().map(|seq| SeqRange::one(*seq)));
         let proxies: Vec<ProxyId> = self.proxies(id).map(Proxy::id).collect();
         for proxy in proxies {
             events.iter().for_each(|seq| self.make_obsolete(proxy, *seq));
@@ -91,11 +89,10 @@ impl Machine {
 
     /// Skips the spent jobs among cancelled events. The leader would not, because it takes them for settled.
     fn skip_spent(&mut self, id: ProxyId, cancelled: &[Seq]) {
-        let Ok((proxy, channel)) = self.proxy_and_channel(id) else { return };
+        let Some(proxy) = self.proxy(id) else { return };
         let spent: SeqRanges =
             cancelled.iter().copied().filter(|seq| proxy.spent.contains(*seq)).collect();
         if !spent.is_empty() {
-            channel.free_ids(spent.iter());
             // The proxy exists, so this cannot be refused.
             let _ = self.purge(id, &spent);
         }
