@@ -86,6 +86,7 @@ pub(super) enum HashKind {
     AckedLetters = 121,
     IdContent = 125,
     FinishedSubject = 126,
+    IdTakers = 127,
     ClusterHold = 135,
 }
 

@@ -88,25 +88,15 @@ impl Machine {
             let known = self.letter(id, seq).is_some() && !work.taken.contains(seq);
             if known {
                 work.taken.insert(seq);
-                self.free_id_of_letter(id, seq);
             }
             let fate = if known { DeadLetterEffect::Dropped } else { DeadLetterEffect::Unknown };
             push_run(&mut work.runs, seq, fate);
         }
+        self.lose_events_of_letters(id, work.taken.iter());
         self.end_dead_letters(id, &work.taken, |channel, count| {
             channel.letters.counts.dropped += count
         });
         Ok(Reply::Letters(work.runs))
-    }
-
-    /// Frees the id of a letter that is dropped, unless another proxy may have done its work.
-    fn free_id_of_letter(&mut self, id: ChannelId, seq: Seq) {
-        let Some((.., letter)) = self.letter(id, seq) else { return };
-        if let Some(origin) = self.channels.get_mut(&letter.channel)
-            && origin.proxies.values().all(|proxy| *proxy == letter.proxy)
-        {
-            Arc::make_mut(origin).free_ids(std::iter::once(SeqRange::one(letter.seq)));
-        }
     }
 
     fn check_dead_letter_request(

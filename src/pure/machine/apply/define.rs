@@ -8,12 +8,13 @@ use super::subjects::{check_channel_qos, check_proxy_qos};
 use super::subscribe::check_types;
 use super::system;
 use crate::machine::capacity::commonest_prefix;
+use crate::machine::channel::dedup::TakerChange;
 use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, Proxy, Reply};
 use crate::types::{
     ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, QosKey, QuotaResource,
-    Rejection, SeqRange, Side, Start, Subscription, limits,
+    Rejection, Seq, SeqRange, Side, Start, Subscription, limits,
 };
 
 crate::machine::commands! { |machine, place|
@@ -110,6 +111,7 @@ impl Machine {
 
     /// Removes a channel with everything in it.
     pub(in crate::machine) fn remove_channel(&mut self, id: ChannelId) {
+        self.lose_events_of_letters(id, std::iter::once(SeqRange { first: 0, last: Seq::MAX }));
         if let Some(channel) = self.channels.remove(&id) {
             self.names.remove(channel.name());
         }
@@ -176,6 +178,7 @@ impl Machine {
             host.slots.wait(proxy.settled.unsettled(start_seq.max(held_from), last), false);
             host.slots.count_queued_in_pages(held_from);
         }
+        host.change_takers(proxy.settled.unsettled(start_seq, last), TakerChange::Joins);
         host.proxies.insert(proxy.name().clone(), id);
         host.redefine_proxy(id);
         let ends_wait = !self.is_redefining && host.has_got_first_proxy();
@@ -215,9 +218,10 @@ impl Machine {
         }
         channel.redefine_proxy(id);
         let (first, last) = (proxy.start_seq(), channel.next_seq() - 1);
-        if channel.proxies.is_empty() {
-            channel.free_ids(proxy.settled.unsettled(first, last));
-        }
+        let successor = channel.proxy(proxy.name()).and_then(|id| self.proxies.get(&id));
+        let handed_from = successor.map_or(last + 1, |successor| successor.floor());
+        channel.change_takers(proxy.settled.unsettled(first, handed_from - 1), TakerChange::Loses);
+        channel.change_takers(proxy.settled.unsettled(handed_from, last), TakerChange::Declines);
         channel.slots.release(proxy.settled.unsettled(first, last));
         channel.begin_unclaimed(false);
         self.touched.insert(channel.id());

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::machine::channel::dedup::TakerChange;
 use crate::machine::federation::bridge::is_of_bridge;
 use crate::machine::has_passed;
 use crate::machine::{Bridge, Machine, Publish, Published, block};
@@ -27,6 +28,7 @@ impl Machine {
             if looping.is_empty() {
                 continue;
             }
+            self.change_takers_of_pending(proxy, &looping, TakerChange::Declines);
             self.skip(publish.channel, &looping, Outcome::Skipped, |other| other == proxy);
         }
         if let Some(channel) =

@@ -16,6 +16,7 @@ mod expect;
 mod failure_texts;
 mod filter;
 mod hosts;
+mod ids;
 mod inactivity;
 mod labels;
 mod lanes;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::define::since_of_start;
-use super::settle::offered;
 use super::step::Answer;
+use crate::machine::channel::dedup::TakerChange;
 use crate::machine::proxy::Seeks;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, Proxy, Reply, SettlePart, Settled, is_of_bridge};
@@ -15,7 +15,7 @@ use crate::types::{
 crate::machine::commands! { |machine, place|
     Purge { proxy, sequences } => {
         run: {
-            machine.free_pending_ids(*proxy, sequences);
+            machine.change_takers_of_pending(*proxy, sequences, TakerChange::Loses);
             machine.purge(*proxy, sequences)
         },
         since: 13, size: About(16 * sequences.range_count()), page: None,
@@ -42,20 +42,6 @@ impl Machine {
         Ok(Reply::Settled(Settled { settled, ..Settled::default() }))
     }
 
-    /// Frees the ids of the events that a channel's only proxy is about to lose. With more proxies,
-    /// another may have done their work.
-    fn free_pending_ids(&mut self, id: ProxyId, sequences: &SeqRanges) {
-        let Some(proxy) = self.proxies.get(&id) else { return };
-        let channel = self.channels.get_mut(&proxy.channel());
-        let Some(channel) = channel.filter(|channel| channel.proxies.len() == 1) else { return };
-        let channel = Arc::make_mut(channel);
-        for range in sequences.iter() {
-            if let Some(range) = offered(proxy, channel, range) {
-                channel.free_ids(proxy.settled.unsettled(range.first, range.last));
-            }
-        }
-    }
-
     /// Replaces the proxy. With a new id and a new ledger, each event still has one outcome for each
     /// proxy, and no delivery of the old proxy can be settled for the new one.
     fn seek(&mut self, id: ProxyId, start: Start) -> Answer {
@@ -73,9 +59,7 @@ impl Machine {
         let former_ids = [id].into_iter().chain(old.seeks.former_ids.iter().copied());
         new.seeks = Seeks { end, former_ids: former_ids.take(FORMER_IDS_MAX).collect() };
         if first < position {
-            let passed = SeqRange { first, last: position - 1 };
-            new.settled.settle(passed, Outcome::Skipped);
-            self.free_pending_ids(id, &SeqRanges::from_iter([passed]));
+            new.settled.settle(SeqRange { first, last: position - 1 }, Outcome::Skipped);
         }
         self.move_dead_letters(&dead_letters, id, new.id());
         if let Some(webhook) = self.webhooks.remove(&id) {

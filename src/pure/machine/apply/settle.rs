@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::step::Answer;
 use crate::leases::{JobRecords, LeaseTable, RunTable};
+use crate::machine::channel::dedup::TakerChange;
 use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{
@@ -323,7 +324,7 @@ pub(super) fn offered(proxy: &Proxy, channel: &Channel, range: SeqRange) -> Opti
 }
 
 /// Those of `events` that are pending for the proxy.
-fn pending_of(
+pub(super) fn pending_of(
     proxy: &Proxy,
     channel: &Channel,
     events: &SeqRanges,
@@ -408,9 +409,13 @@ fn settle_part(
             first = found.last.checked_add(1);
         }
     }
-    // With more proxies, another may do the work.
-    if matches!(part.outcome, Outcome::Expired | Outcome::Discarded) && channel.proxies.len() == 1 {
-        channel.free_ids(released.iter().copied());
+    match outcome {
+        Outcome::Expired | Outcome::Discarded => {
+            channel.change_takers(released.iter().copied(), TakerChange::Loses)
+        }
+        Outcome::Filtered => channel.change_takers(released.iter().copied(), TakerChange::Declines),
+        // Only the command that skips an event knows whether its work is lost, or done by another event.
+        Outcome::Acked | Outcome::DeadLettered | Outcome::Skipped => {}
     }
     channel.slots.release(released.into_iter());
 }

@@ -99,6 +99,7 @@ impl Machine {
 
     /// Removes letters that later ones displace, and counts them.
     pub(super) fn push_out_letters(&mut self, dead: ChannelId, letters: &SeqRanges) {
+        self.lose_events_of_letters(dead, letters.iter());
         self.take_dead_letters(dead, letters, Outcome::Discarded);
         if let Some(channel) = self.channels.get_mut(&dead) {
             Arc::make_mut(channel).letters.counts.pushed_out += letters.count();

@@ -3,6 +3,7 @@
 
 pub(super) mod index;
 mod queue;
+mod takers;
 #[cfg(test)]
 mod tests;
 
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use self::index::Index;
 pub(in crate::machine) use self::queue::Queue;
+pub(in crate::machine) use self::takers::{TakerChange, Takers};
 use crate::machine::state_hash::{self, HashKind, HashSum};
 use crate::types::unstable::ContentHash;
 use crate::types::{ChannelId, DedupKey, Seq, SeqRange, Timestamp, limits};
@@ -74,6 +76,9 @@ pub struct Dedup {
     /// apart, because padding would make each take 16 bytes. Serialized in a separate snapshot section.
     #[serde(skip)]
     pub(in crate::machine) contents: Queue<ContentHash>,
+    /// The takers of the events that have contents. Serialized in a separate snapshot section.
+    #[serde(skip)]
+    pub(in crate::machine) takers: Queue<Takers>,
     #[serde(skip)]
     pub(super) index: Index,
     #[serde(skip)]
@@ -112,18 +117,52 @@ impl Dedup {
         for position in
             self.position_of(events.first)..self.position_of(events.last.saturating_add(1))
         {
-            let Some(seen) = self.seen.get_mut(position) else { return };
-            self.sum.remove(seen_term(channel, seen));
-            seen.accepted = FREED;
-            self.sum.add(seen_term(channel, seen));
+            self.free_at(channel, position);
         }
+    }
+
+    fn free_at(&mut self, channel: ChannelId, position: usize) {
+        let Some(seen) = self.seen.get_mut(position) else { return };
+        self.sum.remove(seen_term(channel, seen));
+        seen.accepted = FREED;
+        self.sum.add(seen_term(channel, seen));
+    }
+
+    /// Counts a change of one proxy for these events, and frees the keys of those that stay undone. Events from
+    /// `unclaimed_from` on keep theirs, because they wait for another proxy.
+    pub(super) fn change_takers(
+        &mut self,
+        channel: ChannelId,
+        events: SeqRange,
+        change: TakerChange,
+        unclaimed_from: Seq,
+    ) {
+        let uncounted = self.without_content();
+        let mut position = self.position_of(events.first).max(uncounted);
+        while let Some(seq) = self.seen.get(position).map(|seen| seen.seq)
+            && seq <= events.last
+            && let Some(takers) = self.takers.get_mut(position - uncounted)
+        {
+            let (before, after) = (*takers, takers.after(change));
+            *takers = after;
+            self.sum.add(takers_term(channel, seq, after.weight().wrapping_sub(before.weight())));
+            if after.is_undone() && seq < unclaimed_from {
+                self.free_at(channel, position);
+            }
+            position += 1;
+        }
+    }
+
+    /// Whether a snapshot must hold the takers.
+    pub(in crate::machine) fn has_unusual_takers(&self) -> bool {
+        self.takers.iter().any(|takers| *takers != Takers::ONE)
     }
 
     /// Records an accepted key, and forgets expired and excess ones.
     pub(super) fn insert(
         &mut self,
         channel: ChannelId,
-        (key, content): (DedupKey, Option<ContentHash>),
+        (key, details): (DedupKey, Option<(ContentHash, Takers)>),
         seq: Seq,
         (retention, now): (Retention, Timestamp),
     ) {
@@ -136,9 +175,11 @@ impl Dedup {
         self.sum.add(seen_term(channel, &seen));
         self.index.set(key, Some(seq));
         self.seen.push_back(seen);
-        if let Some(content) = content {
+        if let Some((content, takers)) = details {
             self.sum.add(content_term(channel, seq, content));
             self.contents.push_back(content);
+            self.sum.add(takers_term(channel, seq, takers.weight()));
+            self.takers.push_back(takers);
         }
     }
 
@@ -177,8 +218,10 @@ impl Dedup {
             self.sum.remove(seen_term(channel, &gone));
             if self.contents.len() > self.seen.len()
                 && let Some(content) = self.contents.pop_front()
+                && let Some(takers) = self.takers.pop_front()
             {
                 self.sum.remove(content_term(channel, gone.seq, content));
+                self.sum.remove(takers_term(channel, gone.seq, takers.weight()));
             }
             // The key may have been accepted again since.
             if self.index.get(gone.key) == Some(gone.seq) {
@@ -200,18 +243,30 @@ impl Dedup {
         }
     }
 
-    /// Recomputes the lookup map and the hash sum.
+    /// Recomputes the lookup map and the hash sum, and adds the takers that a snapshot leaves out.
     pub fn resum(&mut self, channel: ChannelId) {
         self.index = self.seen.iter().map(|seen| (seen.key, seen.seq)).collect();
+        while self.takers.len() < self.contents.len() {
+            self.takers.push_back(Takers::ONE);
+        }
+        let takers = self.seen.iter().skip(self.without_content()).zip(self.takers.iter());
+        let takers = takers.map(|(seen, takers)| takers_term(channel, seen.seq, takers.weight()));
         let contents = self.seen.iter().skip(self.without_content()).zip(self.contents.iter());
         let contents = contents.map(|(seen, content)| content_term(channel, seen.seq, *content));
-        self.sum = self.seen.iter().map(|seen| seen_term(channel, seen)).chain(contents).collect();
+        self.sum = self
+            .seen
+            .iter()
+            .map(|seen| seen_term(channel, seen))
+            .chain(contents)
+            .chain(takers)
+            .collect();
     }
 
     /// Whether decoded keys are ones that this code can have written.
     pub fn is_sound(&self, next_seq: Seq) -> bool {
         self.seen.len() <= limits::DEDUP_KEYS_CEILING
             && self.contents.len() <= self.seen.len()
+            && [0, self.contents.len()].contains(&self.takers.len())
             && self.seen.back().is_none_or(|last| last.seq < next_seq)
             && self.seen.iter().is_sorted_by(|one, next| one.seq < next.seq)
     }
@@ -224,6 +279,11 @@ impl Dedup {
 fn seen_term(channel: ChannelId, seen: &Seen) -> u64 {
     let (high, low) = ((seen.key.0 >> 64) as u64, seen.key.0 as u64);
     state_hash::of_words(HashKind::Seen, [channel.0, high, low, seen.seq, seen.accepted.0])
+}
+
+/// It is linear in `weight`, so that a change takes one hash.
+fn takers_term(channel: ChannelId, seq: Seq, weight: u64) -> u64 {
+    state_hash::of_words(HashKind::IdTakers, [channel.0, seq]).wrapping_mul(weight)
 }
 
 fn content_term(channel: ChannelId, seq: Seq, content: ContentHash) -> u64 {

@@ -1,6 +1,7 @@
 //! What a channel answers to an event with an id.
 
 use super::Channel;
+use super::dedup::{TakerChange, Takers};
 use crate::machine::TimeOffset;
 use crate::machine::old_rules::OldRule;
 use crate::types::unstable::ContentHash;
@@ -34,20 +35,36 @@ impl Channel {
         }
     }
 
-    /// Records the id of an accepted event, if it has one.
+    /// Records the id of an accepted event, if it has one. No proxy may have settled the event yet.
     pub(in crate::machine) fn remember(&mut self, event: &[u8], seq: Seq, now: Timestamp) {
         let Some(key) = DedupKey::read(event) else { return };
         let retention = self.dedup_retention();
         let is_compared =
             retention.window_ms > 0 && !self.slots.level.follows(OldRule::IdsHaveNoContent);
-        let content = is_compared.then(|| ContentHash::of(event));
-        self.dedup.insert(self.id, (key, content), seq, (retention, now));
+        let details =
+            is_compared.then(|| (ContentHash::of(event), Takers::new(self.proxies.len())));
+        self.dedup.insert(self.id, (key, details), seq, (retention, now));
     }
 
-    /// Lets the ids of events be used again whose work will not be done.
-    pub(in crate::machine) fn free_ids(&mut self, undone: impl Iterator<Item = SeqRange>) {
+    /// Counts a change of one proxy for these events. An id is free once no proxy has run its event or may still
+    /// run it, and one has lost it. Ids from before level 19 have no count.
+    pub(in crate::machine) fn change_takers(
+        &mut self,
+        events: impl Iterator<Item = SeqRange>,
+        change: TakerChange,
+    ) {
+        if self.dedup.takers.front().is_some() {
+            let unclaimed_from = self.slots.first_unclaimed().unwrap_or(Seq::MAX);
+            events.for_each(|events| {
+                self.dedup.change_takers(self.id, events, change, unclaimed_from)
+            });
+        }
+    }
+
+    /// Lets the ids of cancelled events be used again, whatever other proxies have done with them.
+    pub(in crate::machine) fn free_ids(&mut self, cancelled: impl Iterator<Item = SeqRange>) {
         if !self.slots.level.follows(OldRule::CancelledEventsKeepTheirIds) {
-            undone.for_each(|events| self.dedup.free(self.id, events));
+            cancelled.for_each(|events| self.dedup.free(self.id, events));
         }
     }
 }

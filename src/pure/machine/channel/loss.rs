@@ -122,6 +122,7 @@ impl Machine {
     }
 
     fn lose_dead_letters(&mut self, id: ChannelId, sequences: &SeqRanges) {
+        self.lose_events_of_letters(id, sequences.iter());
         let Some(channel) = self.channels.get_mut(&id) else { return };
         let channel = Arc::make_mut(channel);
         channel.remove_dead_letters(sequences);

@@ -1,11 +1,11 @@
-//! The section of what tells a duplicate from new work. Data directories hold it, so it cannot change.
+//! The sections of what tells a duplicate from new work. Data directories hold them, so they cannot change.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::SnapshotError;
-use crate::machine::channel::dedup::Queue;
+use crate::machine::channel::dedup::{Queue, Takers};
 use crate::machine::{Channel, Machine};
 use crate::types::unstable::ContentHash;
 use crate::types::{ChannelId, Seq, SeqRange};
@@ -13,6 +13,38 @@ use crate::types::{ChannelId, Seq, SeqRange};
 /// For each channel that has any: the contents of its ids, and the finished events of its subjects.
 #[derive(Serialize, Deserialize)]
 pub(super) struct DuplicateSection(Vec<(ChannelId, Queue<ContentHash>, Vec<Seq>)>);
+
+/// The takers of the ids, for each channel in which any id has other takers than [`Takers::ONE`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct TakerSection(Vec<(ChannelId, Queue<Takers>)>);
+
+impl TakerSection {
+    pub fn is_needed(machine: &Machine) -> bool {
+        machine.channels().any(|channel| channel.dedup.has_unusual_takers())
+    }
+
+    pub fn of(machine: &Machine) -> TakerSection {
+        let channels = machine.channels().filter(|channel| channel.dedup.has_unusual_takers());
+        TakerSection(channels.map(|channel| (channel.id(), channel.dedup.takers.clone())).collect())
+    }
+
+    /// Parts without a channel are dropped, which the hash check then detects.
+    pub fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
+        for (id, takers) in self.0 {
+            let Some(channel) = machine.channels.get_mut(&id).map(Arc::make_mut) else { continue };
+            channel.dedup.takers = takers;
+            check_ids(channel)?;
+        }
+        Ok(())
+    }
+}
+
+fn check_ids(channel: &Channel) -> Result<(), SnapshotError> {
+    if channel.dedup.is_sound(channel.next_seq()) {
+        return Ok(());
+    }
+    Err(SnapshotError::Parse(format!("the ids of channel {} are malformed", channel.id())))
+}
 
 fn finished(channel: &Channel) -> impl Iterator<Item = Seq> {
     channel.slots.subjects.entries().filter(|entry| entry.is_finished).map(|entry| entry.seq)
@@ -39,9 +71,7 @@ impl DuplicateSection {
         for (id, contents, finished) in self.0 {
             let Some(channel) = machine.channels.get_mut(&id).map(Arc::make_mut) else { continue };
             channel.dedup.contents = contents;
-            if !channel.dedup.is_sound(channel.next_seq()) {
-                return Err(SnapshotError::Parse(format!("the ids of channel {id} are malformed")));
-            }
+            check_ids(channel)?;
             for seq in finished {
                 channel.slots.subjects.finish(SeqRange::one(seq));
             }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::allowances::AllowanceSection;
-use super::duplicates::DuplicateSection;
+use super::duplicates::{DuplicateSection, TakerSection};
 use super::extension::Extension;
 use super::moves::MoveSection;
 use super::pages::{LossSection, PageSection};
@@ -346,13 +346,16 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &SpentSection::of(machine)),
         read: |machine, rest| take(rest).map(|read: SpentSection| read.restore(machine)),
     },
-    // The events that the first proxies of a channel passed over.
+    // The events that the first proxies of a channel passed over, and the takers of ids.
     Section {
         version: 44,
-        is_needed: |machine| machine.channels().any(Channel::keeps_passed_over),
+        is_needed: |machine| {
+            machine.channels().any(Channel::keeps_passed_over) || TakerSection::is_needed(machine)
+        },
         write: |machine, out| {
             let passed = |channel: &Channel| Some((channel.id(), channel.slots.passed_over?));
             put(out, &Vec::from_iter(machine.channels().filter_map(passed)));
+            put(out, &TakerSection::of(machine));
         },
         read: |machine, rest| {
             for (id, passed) in take::<Vec<(ChannelId, PassedOver)>>(rest)? {
@@ -360,7 +363,7 @@ pub(super) const SECTIONS: &[Section] = &[
                     Arc::make_mut(channel).slots.passed_over = Some(passed);
                 }
             }
-            Ok(())
+            take::<TakerSection>(rest)?.restore(machine)
         },
     },
 ];

@@ -6,7 +6,8 @@ use super::subjects::{
     world_with,
 };
 use crate::machine::{
-    CancelledJobs, Command, Machine, Reply, SubjectKey, Transact, TransactionId, TransactionResult,
+    CancelledJobs, Channel, Command, Machine, Reply, Settle, SettlePart, SubjectKey, Transact,
+    TransactionId, TransactionResult,
 };
 use crate::types::{
     Cause, DedupKey, Event, Name, Outcome, ProxyId, Qos, QosKey, Seq, Start, Subscription,
@@ -33,7 +34,7 @@ fn place(world: &mut World, event: Event) -> Result<(Seq, bool), Option<Cause>> 
     }
 }
 
-fn add_proxy(world: &mut World, name: &str, start: Start) -> ProxyId {
+pub fn add_proxy(world: &mut World, name: &str, start: Start) -> ProxyId {
     let (name, qos, types) = (Name::new(name).unwrap(), Qos::default(), Subscription::default());
     match world.apply(Command::CreateProxy {
         channel: CHANNEL,
@@ -132,6 +133,140 @@ fn each_end_without_a_run_frees_the_id_from_level_19_on() {
             assert_eq!(place(&mut world, job()), Ok((again.0, true)));
         }
     }
+}
+
+/// One way in which event 1 ends at a proxy.
+type End = fn(&mut World, ProxyId);
+
+fn settle_at(world: &mut World, proxy: ProxyId, outcome: Outcome) {
+    let sequences = [1_u64].into_iter().collect();
+    let parts = vec![SettlePart { outcome, sequences, reason: String::new() }];
+    let revision = world.machine.proxy(proxy).unwrap().revision();
+    world.apply(Command::Settle(Settle { proxy, revision, fencing: 0, parts })).unwrap();
+}
+
+fn seek(world: &mut World, proxy: ProxyId, start: Start) -> ProxyId {
+    match world.apply(Command::Seek { proxy, start }) {
+        Ok(Reply::ProxyReady { proxy, .. }) => proxy,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn letters(world: &World) -> &Channel {
+    world.machine.channel_by_name(&Name::new("c").unwrap().dead_letter()).unwrap()
+}
+
+const LOSSES: [End; 6] = [
+    |world, proxy| settle_at(world, proxy, Outcome::Expired),
+    |world, proxy| settle_at(world, proxy, Outcome::Discarded),
+    |world, proxy| drop(world.apply(Command::DeleteProxy { proxy }).unwrap()),
+    |world, proxy| drop(world.apply(Command::Seek { proxy, start: Start::New }).unwrap()),
+    |world, proxy| {
+        let sequences = [1_u64].into_iter().collect();
+        world.apply(Command::Purge { proxy, sequences }).unwrap();
+    },
+    |world, proxy| {
+        settle_at(world, proxy, Outcome::DeadLettered);
+        let (channel, last) = (letters(world).id(), letters(world).next_seq() - 1);
+        let sequences = [last].into_iter().collect();
+        world.apply(Command::DropLetters { channel, sequences }).unwrap();
+    },
+];
+const FILTER: End = |world, proxy| settle_at(world, proxy, Outcome::Filtered);
+
+/// Whether an event's id is free after it has ended at both of two proxies. It must be taken in between.
+fn is_free_after(first: End, second: End) -> bool {
+    let mut world = at_level_19(&[]);
+    let other = add_proxy(&mut world, "other", Start::New);
+    publish(&mut world, &[with_id(1, "job")]);
+    first(&mut world, PROXY);
+    assert_eq!(place(&mut world, with_id(1, "job")), Ok((1, true)));
+    second(&mut world, other);
+    place(&mut world, with_id(1, "job")) == Ok((2, false))
+}
+
+#[test]
+fn an_id_is_free_once_every_proxy_that_selects_its_event_has_lost_it() {
+    for (i, loss) in LOSSES.into_iter().enumerate() {
+        for (j, other) in LOSSES.into_iter().chain([FILTER]).enumerate() {
+            assert!(is_free_after(loss, other) && is_free_after(other, loss), "{i} and {j}");
+        }
+    }
+}
+
+#[test]
+fn an_ack_or_a_kept_letter_at_any_proxy_keeps_the_id() {
+    let holds: [End; 4] = [
+        |world, proxy| settle_at(world, proxy, Outcome::Acked),
+        |world, proxy| settle_at(world, proxy, Outcome::DeadLettered),
+        |world, proxy| {
+            settle_at(world, proxy, Outcome::Acked);
+            world.apply(Command::DeleteProxy { proxy }).unwrap();
+        },
+        |world, proxy| {
+            settle_at(world, proxy, Outcome::Acked);
+            let proxy = seek(world, proxy, Start::All);
+            settle_at(world, proxy, Outcome::Expired);
+        },
+    ];
+    for (i, loss) in LOSSES.into_iter().enumerate() {
+        for (j, hold) in holds.into_iter().enumerate() {
+            assert!(!is_free_after(loss, hold) && !is_free_after(hold, loss), "{i} and {j}");
+        }
+    }
+}
+
+#[test]
+fn an_event_that_no_proxy_selects_keeps_its_id() {
+    assert!(!is_free_after(FILTER, FILTER));
+    assert!(!is_free_after(FILTER, |world, proxy| {
+        let proxy = seek(world, proxy, Start::All);
+        FILTER(world, proxy);
+    }));
+}
+
+#[test]
+fn a_later_proxy_that_has_the_event_pending_keeps_its_id() {
+    let mut world = at_level_19(&[]);
+    publish(&mut world, &[with_id(1, "job")]);
+    let later = add_proxy(&mut world, "later", Start::All);
+    add_proxy(&mut world, "new", Start::New);
+    world.settle(1, Outcome::Expired);
+    let later = seek(&mut world, later, Start::All);
+    assert_eq!(place(&mut world, with_id(1, "job")), Ok((1, true)));
+    settle_at(&mut world, later, Outcome::Expired);
+    assert_eq!(place(&mut world, with_id(1, "job")), Ok((2, false)));
+}
+
+#[test]
+fn an_event_that_waits_for_the_first_proxy_keeps_its_id_until_that_loses_it() {
+    let mut world = at_level_19(&[]);
+    world.apply(Command::DeleteProxy { proxy: PROXY }).unwrap();
+    publish(&mut world, &[with_id(1, "job")]);
+    let first = add_proxy(&mut world, "first", Start::UNSET);
+    assert_eq!(place(&mut world, with_id(1, "job")), Ok((1, true)));
+    settle_at(&mut world, first, Outcome::Expired);
+    assert_eq!(place(&mut world, with_id(1, "job")), Ok((2, false)));
+}
+
+#[test]
+fn deleting_the_channel_of_dead_letters_frees_their_ids() {
+    let mut world = at_level_19(&[]);
+    publish(&mut world, &[with_id(1, "job")]);
+    world.settle(1, Outcome::DeadLettered);
+    let channel = letters(&world).id();
+    world.apply(Command::DeleteChannel { channel }).unwrap();
+    assert_eq!(place(&mut world, with_id(1, "job")), Ok((2, false)));
+}
+
+#[test]
+fn cancelling_a_subject_frees_the_ids_of_all_its_pending_events() {
+    let mut world = at_level_19(&[REPLACE]);
+    let job = |id| Event { dedup: Some(DedupKey(id)), ..event("s", 0) };
+    publish(&mut world, &[job(1), job(2)]);
+    world.apply(Command::CancelPending { channel: CHANNEL, subject: SubjectKey::of("s") }).unwrap();
+    assert_eq!(place(&mut world, job(1)), Ok((3, false)));
+    assert_eq!(place(&mut world, job(2)), Ok((4, false)));
 }
 
 #[test]

@@ -1,12 +1,14 @@
 //! The stored samples of the snapshot versions and the commands of protocol 19. `stored.rs` says how they are
 //! written.
 
-use super::batch;
 use super::filters::{PROXY, World};
 use super::stored::sample;
 use super::subjects::{CHANNEL, add_proxy, channel, publish};
+use super::{batch, duplicates};
 use crate::machine::{Batch, Command, Machine};
-use crate::types::{DedupKey, Event, Name, Outcome, QosKey, Subscription, Tenure, Timestamp};
+use crate::types::{
+    DedupKey, Event, Name, Outcome, QosKey, Start, Subscription, Tenure, Timestamp,
+};
 
 /// The stored state of this version, which must be that of `world`.
 fn stored(world: &World, version: u8) -> World {
@@ -48,7 +50,7 @@ fn the_stored_snapshots_are_read() {
 }
 
 #[test]
-fn the_stored_snapshot_with_events_that_were_passed_over_is_read() {
+fn the_stored_snapshot_with_events_that_were_passed_over_and_takers_is_read() {
     let mut world = World::new(None);
     world.apply(Command::BeginProtocol19).unwrap();
     world.apply(Command::DeleteProxy { proxy: PROXY }).unwrap();
@@ -57,7 +59,12 @@ fn the_stored_snapshot_with_events_that_were_passed_over_is_read() {
         publish(&mut world, &[Event::of_body(vec![0_u8; 256 << 10])]);
     }
     add_proxy(&mut world, Subscription::default());
+    let job = [Event { dedup: Some(DedupKey(1)), ..Event::of_body("job") }];
+    let later = duplicates::add_proxy(&mut world, "later", Start::New);
+    publish(&mut world, &job);
+    world.apply(Command::DeleteProxy { proxy: later }).unwrap();
     let mut world = stored(&world, 44);
+    assert!(publish(&mut world, &job).runs[0].duplicate);
     world.publish(1);
     assert!(channel(&world).keeps_passed_over() && channel(&world).retains(1));
 }

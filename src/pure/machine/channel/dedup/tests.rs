@@ -25,6 +25,9 @@ fn filled(count: usize) -> Dedup {
 fn reloaded(dedup: &Dedup) -> Dedup {
     let mut loaded: Dedup = postcard::from_bytes(&postcard::to_stdvec(dedup).unwrap()).unwrap();
     loaded.contents = postcard::from_bytes(&postcard::to_stdvec(&dedup.contents).unwrap()).unwrap();
+    if dedup.has_unusual_takers() {
+        loaded.takers = postcard::from_bytes(&postcard::to_stdvec(&dedup.takers).unwrap()).unwrap();
+    }
     assert!(loaded.is_sound(u64::MAX));
     loaded.resum(CHANNEL);
     assert_eq!(loaded.hash(), dedup.hash());
@@ -128,7 +131,8 @@ fn contents_and_freed_keys_agree_with_a_plain_list_across_reloads() {
             assert_eq!(dedup.find(key, WINDOW_MS, now), known, "seed {seed}");
             if known.is_none() {
                 let content = (seq >= first_compared).then(|| ContentHash([rng.u8(..); 4]));
-                dedup.insert(CHANNEL, (key, content), seq, (retention, now));
+                let details = content.map(|content| (content, Takers::new(rng.usize(..3))));
+                dedup.insert(CHANNEL, (key, details), seq, (retention, now));
                 while list.len() >= 40 || list.front().is_some_and(|entry| entry.0.is_none()) {
                     list.pop_front();
                 }
@@ -142,6 +146,10 @@ fn contents_and_freed_keys_agree_with_a_plain_list_across_reloads() {
                     entry.0 = None;
                 }
             }
+            // Events that no proxy selects keep their keys.
+            let last = rng.u64(..=seq);
+            let change = if rng.bool() { TakerChange::Joins } else { TakerChange::Declines };
+            dedup.change_takers(CHANNEL, SeqRange { first: last / 2, last }, change, Seq::MAX);
             if rng.u8(..20) == 0 {
                 dedup = reloaded(&dedup);
             }
