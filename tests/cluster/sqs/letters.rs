@@ -30,6 +30,40 @@ async fn create(http: &Http, failed: &str, queues: &[&str]) {
     }
 }
 
+#[tokio::test]
+async fn a_dead_letter_queue_takes_only_the_sources_that_its_policy_allows() {
+    let cluster = cluster(1, &[]).await;
+    let http = Http::new(&cluster.local.http_addrs()[0]);
+    create(&http, "failed", &[]).await;
+    let allow = |policy: Value| json!({"QueueUrl": "failed", "Attributes": {"RedriveAllowPolicy": policy.to_string()}});
+    let redrive =
+        json!({"RedrivePolicy": json!({"deadLetterTargetArn": arn("failed")}).to_string()});
+    let source = |name: &str| json!({"QueueName": name, "Attributes": redrive});
+    let refused = async |action: &str, request: Value| {
+        assert_eq!(refusal(&http, action, request).await, "InvalidParameterValue;Sender");
+    };
+
+    for malformed in [
+        json!({"redrivePermission": "denyall"}),
+        json!({"redrivePermission": "allowAll", "sourceQueueArns": [arn("jobs")]}),
+        json!({"redrivePermission": "byQueue", "sourceQueueArns": ["jobs"]}),
+    ] {
+        refused("SetQueueAttributes", allow(malformed)).await;
+    }
+    ok(&http, "SetQueueAttributes", allow(json!({"redrivePermission": "denyAll"}))).await;
+    refused("CreateQueue", source("jobs")).await;
+
+    let only_jobs = json!({"redrivePermission": "byQueue", "sourceQueueArns": [arn("jobs")]});
+    ok(&http, "SetQueueAttributes", allow(only_jobs)).await;
+    ok(&http, "CreateQueue", source("jobs")).await;
+    ok(&http, "CreateQueue", json!({"QueueName": "mails"})).await;
+    let of_mails = json!({"QueueUrl": "mails", "Attributes": redrive});
+    refused("SetQueueAttributes", of_mails.clone()).await;
+
+    ok(&http, "SetQueueAttributes", allow(json!({"redrivePermission": "allowAll"}))).await;
+    ok(&http, "SetQueueAttributes", of_mails).await;
+}
+
 async fn release(http: &Http, queue: &str, message: &Value) {
     let change = json!({"QueueUrl": queue, "ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": 0});
     ok(http, "ChangeMessageVisibility", change).await;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::address::Address;
@@ -21,6 +22,7 @@ pub const DELAY: &str = "DelaySeconds";
 pub const FIFO: &str = "FifoQueue";
 pub const MESSAGE_SIZE: &str = "MaximumMessageSize";
 pub const REDRIVE: &str = "RedrivePolicy";
+const REDRIVE_ALLOW: &str = "RedriveAllowPolicy";
 pub const RETENTION: &str = "MessageRetentionPeriod";
 pub const VISIBILITY: &str = "VisibilityTimeout";
 pub const WAIT: &str = "ReceiveMessageWaitTimeSeconds";
@@ -53,7 +55,7 @@ const SETTABLE: [(&str, Domain, &str); 15] = [
     (VISIBILITY, Domain::Number(0, VISIBILITY_S_MAX), "30"),
     (WAIT, Domain::Number(0, WAIT_S_MAX), "0"),
     (REDRIVE, Domain::Policy, ""),
-    ("RedriveAllowPolicy", Domain::Policy, ""),
+    (REDRIVE_ALLOW, Domain::Policy, ""),
     ("Policy", Domain::Policy, ""),
     ("SqsManagedSseEnabled", Domain::Unencrypted, "false"),
     ("KmsMasterKeyId", Domain::Unencrypted, ""),
@@ -155,6 +157,42 @@ impl Redrive {
     }
 }
 
+/// The queues that may name a queue as their dead-letter queue.
+enum Sources {
+    All,
+    Only(Vec<Address>),
+}
+
+impl Sources {
+    /// Reads a redrive allow policy. An empty one allows all.
+    fn parse(text: &str, account: &str) -> Option<Sources> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase", deny_unknown_fields)]
+        struct Policy {
+            redrive_permission: String,
+            source_queue_arns: Option<Vec<String>>,
+        }
+        if text.is_empty() {
+            return Some(Sources::All);
+        }
+        let policy: Policy = serde_json::from_str(text).ok()?;
+        let arns = policy.source_queue_arns.unwrap_or_default();
+        let queues = arns.iter().map(|arn| Address::of_arn(arn, account));
+        match (policy.redrive_permission.as_str(), arns.is_empty()) {
+            ("allowAll", true) => Some(Sources::All),
+            ("denyAll", true) | ("byQueue", _) => queues.collect::<Option<_>>().map(Sources::Only),
+            _ => None,
+        }
+    }
+
+    fn allow(&self, source: &Address) -> bool {
+        match self {
+            Sources::All => true,
+            Sources::Only(queues) => queues.contains(source),
+        }
+    }
+}
+
 impl Queue {
     /// An attribute that is kept in a label, or its default.
     pub fn text(&self, name: &str) -> &str {
@@ -239,11 +277,15 @@ impl Call {
                 // By the cluster's clock, because those of the nodes would reorder messages.
                 DELAY if is_fifo => set(&mut changes.channel, QosKey::START_DELAY, &millis),
                 FIFO => {}
+                REDRIVE_ALLOW if Sources::parse(&value, self.account()).is_none() => {
+                    let reason = "It needs allowAll, denyAll or byQueue in redrivePermission. Only byQueue takes the ARNs of queues in sourceQueueArns.";
+                    return Err(invalid(REDRIVE_ALLOW, value, reason));
+                }
                 _ => {
                     if name == REDRIVE {
                         let (mut channel, mut count) = ("inherit".to_string(), 0.to_string());
                         if !value.is_empty() {
-                            let policy = self.check_redrive(&value, is_fifo).await?;
+                            let policy = self.check_redrive(address, &value, is_fifo).await?;
                             (channel, count) =
                                 (policy.target.channel.into(), policy.receives_max.to_string());
                             value = policy.text;
@@ -259,7 +301,7 @@ impl Call {
         Ok(changes)
     }
 
-    async fn check_redrive(&self, text: &str, is_fifo: bool) -> Result<Redrive> {
+    async fn check_redrive(&self, source: &Address, text: &str, is_fifo: bool) -> Result<Redrive> {
         let refusal = |reason| invalid(REDRIVE, text, reason);
         // As the value of a QoS property, `inherit` names no channel.
         let policy = Redrive::parse(text, self.account())
@@ -267,7 +309,14 @@ impl Call {
         let policy = policy.ok_or_else(|| {
             refusal("It needs a queue's ARN in deadLetterTargetArn, and a maxReceiveCount from 1 to 1000.")
         })?;
+        let is_allowed = |target: &Queue| {
+            let sources = Sources::parse(target.text(REDRIVE_ALLOW), self.account());
+            sources.is_some_and(|sources| sources.allow(source))
+        };
         match self.current(&policy.target, Need::View(&policy.target.channel)).await {
+            Ok(target) if !is_allowed(&target) => Err(refusal(
+                "The RedriveAllowPolicy of the dead letter target does not allow this queue. Change that policy first.",
+            )),
             Ok(target) if target.is_fifo() == is_fifo => Ok(policy),
             Ok(_) => Err(refusal("Either both queues are FIFO queues, or neither is.")),
             Err(error) if error.kind == Kind::NoQueue => {
