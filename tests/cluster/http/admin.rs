@@ -131,7 +131,7 @@ async fn pending_events_are_explained_purged_and_offered_again() {
         POST /channels/default/events?type=old {"n":4} -> 200
         GET /channels/default/types -> 200 {"types":[{"type":"old","events":1}]}
         GET /channels/default/explain?seq=4&proxy=p -> 200 {"proxies":[{"state":"waiting"}]}
-        GET /channels/default/explain?sq=4 -> 200 {"warnings":[{"message":"~'sq' is ignored"}]}
+        GET /channels/default/explain?sq=4 -> 400 {"error":{"message":"~'sq'","hint":"~seq"}}
         POST /channels/default/proxies/p/purge {"filter":"type = 'old'"} -> 200 {"purged":1}
         GET /channels/default/explain?seq=4 -> 200 {"proxies":[{"state":"skipped"}]}
         POST /channels/default/proxies/p/purge -> 200 {"purged":3,"proxy":{"pending":0}}

@@ -41,11 +41,12 @@ impl<T: DeserializeOwned + IntoParams> FromRequestParts<Api> for Query<T> {
 
     async fn from_request_parts(parts: &mut Parts, _: &Api) -> Result<Query<T>, ApiError> {
         let known: Vec<String> = T::into_params(|| None).into_iter().map(|it| it.name).collect();
+        let known: Vec<&str> = known.iter().map(String::as_str).collect();
         let mut warnings = Warnings::default();
         for parameter in query::parameters(&parts.uri) {
-            match known.contains(&parameter.name) {
+            match known.contains(&parameter.name.as_str()) {
                 true => drop(parameter.value()?),
-                false => warnings.add(parameter.ignored(&known.join(", "))),
+                false => warnings.add(parameter.ignore_in_reading(&known)?),
             }
         }
         let query = axum::extract::Query::try_from_uri(&parts.uri);

@@ -74,6 +74,8 @@ struct AnyBytes(#[expect(dead_code, reason = "only the OpenAPI document has it")
              channel needs `index_keys`. Otherwise the answer is 409 `version_conflict`, with `version`."),
         ("keep_headers" = Option<String>, Query, nullable = false, description =
             "Headers that become attributes, separated by commas. `x-github-event` becomes `xgithubevent`."),
+        ("ignore" = Option<String>, Query, nullable = false, description =
+            "Parameters that the sender adds itself, separated by commas. They are not refused as mistakes."),
         ("Idempotency-Key" = Option<String>, Header, nullable = false, min_length = 1,
             description = "The id of a plain body, or of a CloudEvent without `ce-id`."),
     ),

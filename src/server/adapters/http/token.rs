@@ -29,6 +29,11 @@ pub fn searchable(request: &Parts) -> Option<String> {
     anywhere(request).filter(|token| token.len() >= SEARCHABLE_BYTES_MIN)
 }
 
+/// Whether a request has its token where a URL can put it.
+pub fn is_from_url(request: &Parts) -> bool {
+    in_query(request).or_else(|| basic(request)).is_some()
+}
+
 fn in_query(request: &Parts) -> Option<String> {
     let parameter = parameters(&request.uri).find(|parameter| parameter.name == ACCESS_TOKEN)?;
     // `+` stays, because tokens in base64 are pasted as they are.

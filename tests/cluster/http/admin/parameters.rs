@@ -36,14 +36,35 @@ async fn every_changing_route_refuses_an_unknown_option_by_name() {
 }
 
 #[tokio::test]
-async fn reading_takes_any_parameter_and_mistakes_get_warnings() {
+async fn a_mistaken_parameter_is_refused_and_a_senders_own_is_ignored() {
+    let cluster = cluster(1, &[]).await;
+    let script = r#"
+        POST EVENTS?dealy=5m x -> 400 {"error":{"message":"~'dealy'","hint":"~aqstartms"}}
+        POST EVENTS?delay_ms=5000 x -> 400 {"error":{"hint":"~ignore=NAME"}}
+        POST EVENTS?key=k&expcet=3 x -> 400 {"error":{"hint":"~expect"}}
+        POST EVENTS?id=7 x -> 400 {"error":{"hint":"~Idempotency-Key"}}
+        POST EVENTS/batch?dry_run=true [] -> 400 {"error":{"message":"~'dry_run'"}}
+        POST EVENTS?timestamp=1&sign=a&data.id=7 x -> 200 {"accepted":[{"seq":1}]}
+        POST EVENTS?id_header=x-id&id=7 x -> 200 {"accepted":[{"seq":2}]}
+        POST EVENTS?ignore=ttl,Type&Type=a&ttl=5 x -> 200 {"accepted":[{"seq":3}]}
+        GET EVENTS?fliter=a -> 400 {"error":{"hint":"~filter"}}
+        GET EVENTS?limit=1 -> 400 {"error":{"hint":"~max"}}
+        GET /channels/default/subjects?until=2 -> 400 {"error":{"message":"~'until'"}}
+        GET /channels/default/dead-letters?type=a -> 400 {"error":{"hint":"~reason"}}
+    "#;
+    let script = script.replace("EVENTS", "/channels/default/events");
+    run(&Http::new(&cluster.local.http_addrs()[0]), &script).await;
+}
+
+#[tokio::test]
+async fn reading_takes_a_foreign_parameter_and_mistakes_get_warnings() {
     let cluster = cluster(1, &[]).await;
     let script = r#"
         POST /channels/default/events x -> 200
         GET /status?_=1 -> 200
         GET /overview?_=1 -> 200
         POST /filters/check?_=1 {"filter":"a"} -> 200
-        GET /channels/default/events?limit=1 -> 200 {"warnings":[{"message":"~'limit' is ignored"}]}
+        GET /channels/default/events?nonce=1 -> 200 {"warnings":[{"message":"~'nonce' is ignored"}]}
         GET /channels/default/events?filter=a+OR+b+AND+c -> 400 MIXED
         PUT /channels/default/proxies/p {"filter":"a OR b AND c"} -> 400 MIXED
         PUT /channels/default/proxies/p -> 201

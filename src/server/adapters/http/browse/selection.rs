@@ -28,13 +28,12 @@ impl Selection {
         warnings: &mut Warnings,
     ) -> Result<Selection, ApiError> {
         let mut selection = Selection::default();
+        let known = ["until", "from", "max", "type", "filter"];
+        let known = if takes_until { &known[..] } else { &known[1..] };
         for parameter in parameters(uri).filter(|parameter| parameter.name != ACCESS_TOKEN) {
             let name = parameter.name.as_str();
-            let is_known = ["from", "max", "type", "filter"].contains(&name)
-                || (takes_until && name == "until");
-            if !is_known {
-                let until = if takes_until { "until, " } else { "" };
-                warnings.add(parameter.ignored(&format!("from, {until}max, type and filter")));
+            if !known.contains(&name) {
+                warnings.add(parameter.ignore_in_reading(known)?);
                 continue;
             }
             let is_repeated = match (name, parameter.value()?.trim()) {

@@ -1,5 +1,6 @@
 //! The query of a publish request.
 
+use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use axum::http::HeaderName;
@@ -10,8 +11,32 @@ use crate::adapters::http::query::{ACCESS_TOKEN, Parameter, parameters};
 use crate::adapters::http::warning::Warnings;
 use crate::adapters::http::{ApiError, token};
 
-const KNOWN: &str = "type, domain, subject, source, key, priority, timeout_ms, expect, id_header, \
-                     type_header, keep_headers, field.NAME and access_token";
+/// The parameter that names those of a sender's own.
+const IGNORE: &str = "ignore";
+const KNOWN: [&str; 14] = [
+    "type",
+    "domain",
+    "subject",
+    "source",
+    "key",
+    "priority",
+    "timeout_ms",
+    "expect",
+    "id_header",
+    "type_header",
+    "keep_headers",
+    "field.NAME",
+    IGNORE,
+    ACCESS_TOKEN,
+];
+/// Options that an event has elsewhere, or by another name, and what to do in their place.
+const ELSEWHERE: [(&[&str], &str); 5] = [
+    (&["delay", "at"], "to delay an event, send a CloudEvent with its start time in aqstartms"),
+    (&["expires_in", "ttl"], "write timeout_ms"),
+    (&["order_key", "partitionkey"], "write key"),
+    (&["expected_version"], "write expect"),
+    (&["dry_run"], "a publish has no dry run"),
+];
 
 /// The attributes of a plain body.
 #[derive(Debug, Default, PartialEq, Eq, IntoParams)]
@@ -62,6 +87,8 @@ impl Options {
     pub fn parse(request: &Parts, warnings: &mut Warnings) -> Result<Options, ApiError> {
         let mut options = Options::default();
         let token = request.uri.query().and_then(|_| token::searchable(request));
+        let mut unknown = Vec::new();
+        let mut ignored = BTreeSet::new();
         for parameter in parameters(&request.uri).filter(|parameter| parameter.name != ACCESS_TOKEN)
         {
             let has = |token: &String| {
@@ -91,11 +118,23 @@ impl Options {
                         options.keep_headers.push(name.parse().map_err(|e| parameter.invalid(e))?);
                     }
                 }
+                IGNORE => ignored.extend(parameter.value()?.split([',', ' ']).map(String::from)),
                 other => match other.strip_prefix("field.") {
                     Some(name) => options.fields.push((name.into(), parameter.value()?)),
-                    None => warnings.add(parameter.ignored(KNOWN)),
+                    None => unknown.push(parameter),
                 },
             }
+        }
+        // Many senders of webhooks add an `id` of their own.
+        let is_webhook = options.attributes.id_header.is_some() || token::is_from_url(request);
+        for parameter in unknown.iter().filter(|parameter| !ignored.contains(&parameter.name)) {
+            if let Some(advice) = advice_for_mistake(parameter, is_webhook) {
+                return Err(parameter.refused().hint(format!(
+                    "nothing was published: {advice}. If the sender adds this parameter itself, name it \
+                     in the URL with {IGNORE}=NAME"
+                )));
+            }
+            warnings.add(parameter.ignored(&KNOWN));
         }
         let Attributes { id_header, type_header, .. } = &options.attributes;
         options
@@ -106,6 +145,18 @@ impl Options {
             .try_for_each(check_keeping)?;
         Ok(options)
     }
+}
+
+/// What to write in place of an unknown parameter, if it is a known mistake.
+fn advice_for_mistake(parameter: &Parameter, is_webhook: bool) -> Option<String> {
+    if parameter.is_mistake(&KNOWN) {
+        return Some(format!("the route takes {}", KNOWN.join(", ")));
+    }
+    if !is_webhook && parameter.is_mistake(&["id", "idempotency_key"]) {
+        return Some("give an event's id in the header Idempotency-Key".into());
+    }
+    let meant = ELSEWHERE.iter().find(|(names, _)| parameter.is_mistake(names));
+    meant.map(|(_, advice)| advice.to_string())
 }
 
 fn set<T: FromStr<Err: std::fmt::Display>>(
