@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use aqueduct_client::unstable::text;
-use strsim::levenshtein;
+use strsim::{levenshtein, osa_distance};
 use thiserror::Error;
 use toml::{Table, Value};
 
@@ -161,6 +161,13 @@ impl Layers {
                 self.add_text(&format!("environment variable {variable}"), &key, &text)?;
             } else if !ENV_NOT_SETTINGS.contains(&variable.as_str()) {
                 let hint = self.nearest(&key);
+                // Only a typo is refused, because scripts and Kubernetes set variables with our prefix
+                // too. One slip makes another word of a short name, as `peers` of `peer`.
+                let is_meant = |known: &String| known.len() > 4 && osa_distance(&key, known) == 1;
+                if self.defaults.keys().any(is_meant) {
+                    let origin = format!("environment variable {variable}");
+                    return Err(ConfigError::UnknownKey { origin, key, hint });
+                }
                 warnings.push(format!("environment variable {variable} sets nothing{hint}"));
             }
         }
@@ -335,9 +342,18 @@ mod tests {
     }
 
     #[test]
-    fn unknown_variables_are_only_warned_about() {
+    fn a_variable_with_a_typo_is_refused() {
+        let env = [("AQUEDUCT_DATA_DRI".to_string(), "/data".to_string())];
+        assert_eq!(
+            load_settings(None, env, &[]).unwrap_err().to_string(),
+            "environment variable AQUEDUCT_DATA_DRI: unknown setting 'data_dri' (did you mean 'data_dir'?)"
+        );
+    }
+
+    #[test]
+    fn other_unknown_variables_are_only_warned_about() {
         let env = [
-            ("AQUEDUCT_LISTN", "x"),
+            ("AQUEDUCT_PEERS", "x"),
             ("AQUEDUCT_SERVERS", "a:1"),
             ("AQUEDUCT_CA_FILE", "ca"),
             ("AQUEDUCT_BIN", "aq"),
@@ -347,7 +363,7 @@ mod tests {
         assert_eq!(loaded.settings, Settings::default());
         assert_eq!(
             loaded.warnings,
-            ["environment variable AQUEDUCT_LISTN sets nothing (did you mean 'listen'?)"]
+            ["environment variable AQUEDUCT_PEERS sets nothing (did you mean 'peer'?)"]
         );
     }
 
