@@ -36,6 +36,7 @@ from aqueduct_client import AqueductError, _telemetry
 from aqueduct_client.django import _options, _outbox, _relay
 from aqueduct_client.django._interface import exceptions
 from aqueduct_client.django.testing import in_memory
+from aqueduct_client.testing import MemoryClient
 
 nodes = test_django.nodes
 paths = test_django.paths
@@ -304,6 +305,37 @@ def test_a_transaction_on_another_database_needs_an_outbox_there(database: Any) 
         assert rows().count() == 1
     work()
     assert seen == ["as advised"]
+
+
+def test_transactions_on_two_databases_need_a_choice_of_outbox(
+    sqlite: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refusals() -> list[str]:
+        return [error.msg for error in backend.check() if error.id == "aqueduct.E001"]
+
+    seen.clear()
+    monkeypatch.setattr(_options, "DEFAULT_DB_ALIAS", SHOP)
+    with installed(sqlite), MemoryClient() as client, options(CLIENT=client, OUTBOX=None):
+        call_command("migrate", database=SHOP, verbosity=0)
+        rows().delete()
+        for outer, inner in ((SHOP, "other"), ("other", SHOP)):
+            refused = pytest.raises(ImproperlyConfigured, match="'other', whose rollback")
+            with transaction.atomic(outer), transaction.atomic(inner), refused:
+                echo.enqueue("refused")
+        assert rows().count() == 0
+
+        monkeypatch.setitem(connections.settings[SHOP], "ATOMIC_REQUESTS", True)
+        assert refusals() == []
+        monkeypatch.setitem(connections.settings["other"], "ATOMIC_REQUESTS", True)
+        assert ["ATOMIC_REQUESTS" in message for message in refusals()] == [True]
+
+        for choice in (SHOP, False):
+            with options(OUTBOX=choice), transaction.atomic("other"), transaction.atomic(SHOP):
+                assert refusals() == []
+                echo.enqueue(choice)
+        with options(OUTBOX=False):
+            work()
+    assert seen == [SHOP, False]
 
 
 def test_without_autocommit_a_worker_sends_what_was_committed(database: Any) -> None:

@@ -148,7 +148,12 @@ class AqueductBackend(BaseTaskBackend):
         """Checks the settings, without a request to the cluster."""
         try:
             _ = self.client
-            self._needed_outbox()
+            if outbox := self._needed_outbox():
+                atomic = (
+                    name for name, of in connections.settings.items() if of["ATOMIC_REQUESTS"]
+                )
+                others = [name for name in atomic if name != outbox.database]
+                outbox.refuse_beside(others, "ATOMIC_REQUESTS gives each request")
             self._middleware()
         except (ImproperlyConfigured, ImportError, OSError, TypeError, ValueError) as error:
             yield checks.Error(str(error), obj=APP, id="aqueduct.E001")

@@ -71,6 +71,9 @@ class Outbox:
         client = self._backend.client
         own = connections[self.database]
         databases = _commit.open_transactions()
+        if own in databases or _commit.commits_unseen(own):
+            others = [of.alias for of in databases if of is not own]
+            self.refuse_beside(others, f"the task {record.path} is enqueued within")
         if _commit.commits_unseen(own):
             self._store(record)
         elif own in databases:
@@ -88,6 +91,17 @@ class Outbox:
         else:
             _commit.send_within_test(client)
             self._send_own(self._store(record))
+
+    def refuse_beside(self, others: Sequence[str], cause: str) -> None:
+        """Refuses transactions on other databases, unless `OUTBOX` says which one a task follows."""
+        # A row shares only one commit, and nothing shows which database the task is about.
+        if others and self._backend._options["OUTBOX"] is None:
+            raise ImproperlyConfigured(
+                f"TASKS[{self._backend.alias!r}]: {cause} a transaction on the database "
+                f"{others[0]!r}, whose rollback would not drop a task from the outbox in "
+                f"{self.database!r}. Set OUTBOX to the database whose commit alone decides, or to "
+                "False for tasks that wait in memory until all have committed"
+            )
 
     def read(self, id: str) -> Record | None:
         """The record of a task that has a row, with the error of its last send."""
