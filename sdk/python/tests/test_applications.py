@@ -307,10 +307,12 @@ def test_mistakes_are_pointed_out_at_the_call(
     jobs = queue(client)
     client.publish(jobs, {"id": 1, "type": "user"})
     client.publish(jobs, {"delay": 5}, type="train.late")
-    client.publish(jobs, {"data": 1, "delay": 5})
+    client.publish(jobs, {"data": 1, "type": "user"})
+    with pytest.raises(TypeError, match=r"looks like options \(data, delay\)"):
+        client.publish(jobs, {"data": 1, "delay": 5})
     client.work(jobs, "p", handle, until_empty=True)
     [first] = [text for text in caplog.messages if text.startswith(__file__)]
-    assert "looks like options (data, delay)" in first
+    assert "looks like options (data, type)" in first
     assert ["no worker would send" in error for error in errors] == [True] * 3
     with pytest.raises(TypeError, match="call_next"):
         client.work(jobs, "p", handle, middleware=[handle])

@@ -9,7 +9,7 @@ import type { Handler, Handlers } from "./handlers.js";
 import { acceptedIn, handleOf } from "./handles.js";
 import { keyEvents, keyVersion, type KeyEventsOptions } from "./keys.js";
 import { Log, type JobFields } from "./log.js";
-import { warnOfOptionsAsData } from "./mistakes.js";
+import { checkForOptionsAsData } from "./mistakes.js";
 import { Nodes, type Request } from "./nodes.js";
 import { Publisher } from "./publisher.js";
 import { ClientQueue, type Backend, type Guard, type Queue, type QueueOptions } from "./queue.js";
@@ -123,7 +123,7 @@ export class Client {
     data?: unknown,
     options: ScheduleOptions = {},
   ): Promise<void> {
-    warnOfOptionsAsData(this.#nodes.log, data, options, SCHEDULE_OPTIONS);
+    checkForOptionsAsData(this.#nodes.log, data, options, SCHEDULE_OPTIONS);
     await ensureSchedule(this.#send, schedulePath(channel, name), schedule, data, options, this.#toJson);
   }
 
@@ -174,7 +174,7 @@ export class Client {
   async #publish(channel: string, data: unknown, options: EventOptions | undefined, guard: Guard): Promise<Accepted> {
     const path = channelPath(channel);
     const subject = options?.subject;
-    warnOfOptionsAsData(this.#nodes.log, data, options, FIELDS);
+    checkForOptionsAsData(this.#nodes.log, data, options, FIELDS);
     const accepted = await inSendSpan(channel, (span) => {
       const event = encode(data, options, this.#toJson);
       span?.setAttributes(eventAttributes(event.id, options?.type ?? DEFAULT_TYPE));

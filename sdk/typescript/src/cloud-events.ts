@@ -6,7 +6,7 @@ import { checkType, distinctText, given, givenEntries } from "./arguments.js";
 import type { AddressedEvent, Delivery, Event, Job, NewEvent, QueueJob } from "./events.js";
 import { JsonText, parse, stringify, type ToJson } from "./json.js";
 import type { Log } from "./log.js";
-import { warnOfOptionsAsData, refuseUnsentPublish } from "./mistakes.js";
+import { checkForOptionsAsData, refuseUnsentPublish } from "./mistakes.js";
 import { wallClock } from "./timers.js";
 import { traceAttributes } from "./tracing.js";
 
@@ -189,7 +189,7 @@ export function openJob<T>(delivery: Delivery<T>, toJson?: ToJson, log?: Log): {
   let isOpen = true;
   const publish: Job["publish"] = (channel, data, options) => {
     if (!isOpen) throw new Error("the job has ended; publish within the handler");
-    if (log) warnOfOptionsAsData(log, data, options, FIELDS);
+    if (log) checkForOptionsAsData(log, data, options, FIELDS);
     else refuseUnsentPublish(channel);
     const event = { ...given<Partial<NewEvent>>(options, FIELDS), channel, data };
     const { json } = encodeFor(event, toJson);

@@ -9,8 +9,8 @@ const TELLING = ["delayMs", "expiresInMs", "zone", "noOverlap", "deadlineMs"];
 /** The workers that run in this process. */
 export const runningWorkers = new Set<object>();
 
-/** Warns if a call has no options, and its data consists of some of the `known` ones. */
-export function warnOfOptionsAsData(
+/** Warns or throws if a call has no options, and its data consists of some of the `known` ones. */
+export function checkForOptionsAsData(
   log: Log,
   data: unknown,
   options: object | undefined,
@@ -19,7 +19,14 @@ export function warnOfOptionsAsData(
   if (typeName(data) !== "Object" || Object.keys(options ?? {}).length > 0) return;
   const names = Object.keys(data as object);
   if (!names.every((name) => name === "data" || known.includes(name))) return;
-  if (names.some((name) => TELLING.includes(name)) || (names.includes("data") && names.length > 1)) {
+  const isTelling = names.some((name) => TELLING.includes(name));
+  const isEnvelope = names.includes("data") && names.length > 1;
+  // Ordinary data may be either, but hardly both.
+  if (isTelling && isEnvelope) {
+    const advice = "give options in the argument after the data, or give the event a type if they are data";
+    throw new TypeError(`the data looks like options (${names.join(", ")}), which have no effect there; ${advice}`);
+  }
+  if (isTelling || isEnvelope) {
     log.warn({
       message: `the data looks like options (${names.join(", ")}), but is published as data`,
       hint: "give options in the argument after the data",

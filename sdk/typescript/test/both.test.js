@@ -280,6 +280,7 @@ testBoth(
     const channel = await queue();
     for (const data of [{ delayMs: 5 }, { type: "a", data: 1 }, { id: 7, type: "book" }, { delayMs: 5, to: "a" }])
       await client.publish(channel, data);
+    await assert.rejects(client.publish(channel, { data: 1, delayMs: 5 }), /like options \(data, delayMs\)/);
     const errors = new Set();
     await drain(channel, ({ data }) => {
       try {

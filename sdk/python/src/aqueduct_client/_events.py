@@ -93,10 +93,14 @@ class NewEvent:
         if unknown := options.keys() - OPTIONS:
             raise TypeError(f"{min(unknown)!r} is no option; an event has {', '.join(OPTIONS)}")
         if not options and _looks_like_options(data):
-            _mistakes.warn(
+            message = (
                 f"the data looks like options ({', '.join(data)}), which have no effect there; "
                 "pass them as keyword arguments, or give the event a `type` if they are data"
             )
+            # Ordinary data may have either, as a train's delay or an envelope does.
+            if "data" in data and ("delay" in data or "expires_in" in data):
+                raise TypeError(message)
+            _mistakes.warn(message)
         fields = vars(self)
         fields.update(DEFAULTS, data=data)
         for name, value in options.items():
