@@ -161,9 +161,27 @@ async fn at_the_default_limit_failed_jobs_wait_through_a_failover_until_letters_
     let said = both(&cluster.run(&["pub", "default", "refused", "--timeout", "1"]).await);
     assert!(said.contains("its dead letters have no room"), "{said}");
     let said = both(&cluster.run(&["dead", "replay", "default", "--reason", "no such"]).await);
-    assert!(said.contains("become dead letters next: 4"), "{said}");
+    assert!(said.contains("still wait for room among the dead letters: 4"), "{said}");
     assert_eq!(run(&cluster, "dead replay default 1..10").await["replayed"], 10);
     let letters = run(&cluster, "dead ls default --limit 1").await;
     assert_eq!([&letters["kept"], &letters["pushed_out"]], [99_994, 0]);
     assert_eq!(ledger(&cluster, "w").await["pending"], 10);
+}
+
+#[tokio::test]
+async fn a_drop_of_all_letters_counts_the_spent_jobs_and_a_replay_goes_on_to_them() {
+    let cluster = cluster(1, &[]).await;
+    let run = async |line: &str| one(&cluster, &Vec::from_iter(line.split(' '))).await;
+    run("proxy create default w --max-deliveries 1").await;
+    cluster.lines(&["pub", "default", "x", "--count", "200005", "--quiet"]).await;
+    let fail = "sub default --name w --ack nack --prefetch 4096 --max 200005 --raw";
+    assert!(cluster.run(&Vec::from_iter(fail.split(' '))).await.status.success());
+    cluster.until("the rest is spent", |s| s["letter_warnings"][0]["spent"] == 100_005).await;
+
+    let told = run("dead drop default --all --yes").await;
+    assert_eq!([&told["dropped"], &told["new_letters"], &told["spent"]], [100_000, 100_000, 5]);
+    let told = run("dead replay default --all").await;
+    assert_eq!([&told["replayed"], &told["new_letters"], &told["spent"]], [100_005, 0, 0]);
+    assert_eq!(run("dead ls default --limit 1").await["kept"], 0);
+    assert_eq!(ledger(&cluster, "w").await["pending"], 100_005);
 }

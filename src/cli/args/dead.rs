@@ -70,7 +70,7 @@ pub struct DeadLetterSelection {
     /// Sequences as shown by `dead ls`: single (17) or inclusive ranges (20..25).
     #[arg(required_unless_present_any = ["all", "proxy", "reason"], conflicts_with_all = ["proxy", "reason"], value_name = "SEQ", value_delimiter = ',', value_parser = range)]
     pub letters: Vec<SeqRange>,
-    /// Select all dead letters that exist now.
+    /// Select all dead letters that exist now. A replay goes on to the jobs that wait for their room.
     #[arg(long, conflicts_with = "letters")]
     pub all: bool,
     #[command(flatten)]

@@ -9,14 +9,16 @@ use serde_json::{Value, json};
 use super::jobs::add_identities;
 use super::receive::{add_event, body_lines, rfc3339};
 use crate::args::{Common, Dead, DeadLetterSelection};
-use crate::server::reports::{IdentifiedLetter, IdentifiedLetters, find_letters, identify_letters};
+use crate::server::reports::{
+    IdentifiedLetter, IdentifiedLetters, LetterAction, LettersTaken, find_letters, identify_letters,
+};
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{confirm, connect, output};
-use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, limits};
+use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, advice, limits};
 use crate::wire::admin::{
     Answer, DeadLetterDetail, DeadLetterFilter, DeadLetterOutcome, DeadLetterReport,
-    DeadLetterResult, DeadLettersDone, DeadLettersFound, OverviewQuery,
+    DeadLetterResult, DeadLettersDone, DeadLettersFound,
 };
 
 /// Runs a `dead` command.
@@ -33,8 +35,8 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
             output::result(common.output, &shown, |_| readable);
         }
         Dead::Replay { letters, to_all } => {
-            let action = Action::Replay { to_all: *to_all };
-            return apply(common, &admin, letters, Seq::MAX, action).await;
+            let action = LetterAction::Replay { to_all: *to_all };
+            return apply(common, &admin, letters, action).await;
         }
         Dead::Drop { letters, yes } => {
             let through = if confirm::is_wanted(*yes) {
@@ -42,7 +44,7 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
             } else {
                 Seq::MAX
             };
-            return apply(common, &admin, letters, through, Action::Drop).await;
+            return apply(common, &admin, letters, LetterAction::Drop { through }).await;
         }
     }
     Ok(Exit::Ok)
@@ -204,54 +206,41 @@ fn is_empty(value: &Value) -> bool {
     value.as_str() == Some("") || value.as_object().is_some_and(serde_json::Map::is_empty)
 }
 
-/// What to do with the selected dead letters.
-#[derive(Clone, Copy)]
-enum Action {
-    Replay { to_all: bool },
-    Drop,
-}
-
 async fn apply(
     common: &Common,
     admin: &Admin,
     selection: &DeadLetterSelection,
-    through: Seq,
-    action: Action,
+    action: LetterAction,
 ) -> Result<Exit, Failure> {
     let channel = &selection.channel;
     let filter = selection.matching.filter();
-    let is_whole = selection.all || !filter.is_empty();
-    // Afterwards, some of them are letters already.
-    let spent = if is_whole { spent_jobs(admin, channel).await } else { 0 };
-    let done = if is_whole {
-        apply_to_all(admin, channel, &filter, through, action).await?
+    let taken = if selection.all || !filter.is_empty() {
+        action.apply_to_all(admin, channel, &filter).await.map_err(|(error, _)| error)?.value
     } else {
-        apply_to_named(admin, channel, &selection.letters, action).await?
+        apply_to_named(admin, channel, &selection.letters, action).await?.into()
     };
+    let LettersTaken { done, new_letters, spent } = &taken;
     let readable = if done.outcomes.is_empty() && !filter.is_empty() {
         format!("no dead letter in {} matches", done.dead_channel)
     } else {
-        done_text(&done)
+        done_text(done)
     };
-    output::result(common.output, &done, |_| readable);
-    if spent > 0 {
+    output::result(common.output, &taken, |_| readable);
+    if let Some(count @ 1..) = *new_letters {
         let message = format!(
-            "jobs that were given up and waited for room are not included, and become dead letters next: {}",
-            output::count(spent)
+            "jobs that waited for room, or have failed meanwhile, are now dead letters: {}",
+            output::count(count)
         );
-        output::warn(&message, "run the command again until it finds no letter");
+        output::warn(&message, &format!("list them with {}", advice!(dead_ls, channel)));
+    }
+    if let Some(count @ 1..) = *spent {
+        let message = format!(
+            "jobs that were given up still wait for room among the dead letters: {}",
+            output::count(count)
+        );
+        output::warn(&message, "replay or drop more letters");
     }
     Ok(if done.refused + done.unknown > 0 { Exit::Refused } else { Exit::Ok })
-}
-
-/// How many jobs wait for room among a channel's dead letters. A failure here must not keep them from getting it.
-async fn spent_jobs(admin: &Admin, channel: &Name) -> u64 {
-    let mut totals_only = OverviewQuery::default();
-    totals_only.max = 0;
-    let Ok(overview) = admin.overview(&totals_only).await else { return 0 };
-    let mut warnings = overview.value.letter_warnings.iter();
-    let own = warnings.find(|of| of.channel == *channel || of.channel.dead_letter() == *channel);
-    own.map_or(0, |warning| warning.spent)
 }
 
 /// Applies the action to the named dead letters, in batches of the largest allowed size.
@@ -259,7 +248,7 @@ async fn apply_to_named(
     admin: &Admin,
     channel: &Name,
     letters: &[SeqRange],
-    action: Action,
+    action: LetterAction,
 ) -> Result<DeadLettersDone, Failure> {
     let named: SeqRanges = letters.iter().copied().collect();
     if named.count() > limits::DEAD_LETTERS_CEILING {
@@ -273,64 +262,14 @@ async fn apply_to_named(
         if part.count() == limits::DEAD_LETTERS_PER_COMMAND_MAX {
             add(
                 &mut done,
-                apply_to_batch(admin, channel, &std::mem::take(&mut part), action).await?,
+                action.apply_to(admin, channel, &std::mem::take(&mut part)).await?.value,
             );
         }
     }
     if !part.is_empty() || done.is_none() {
-        add(&mut done, apply_to_batch(admin, channel, &part, action).await?);
+        add(&mut done, action.apply_to(admin, channel, &part).await?.value);
     }
     Ok(done.unwrap_or_else(|| DeadLettersDone::new(channel.clone())))
-}
-
-/// Applies the action to as many dead letters as exist now, and to none after `through`.
-async fn apply_to_all(
-    admin: &Admin,
-    channel: &Name,
-    filter: &DeadLetterFilter,
-    through: Seq,
-    action: Action,
-) -> Result<DeadLettersDone, Failure> {
-    let page = limits::DEAD_LETTERS_PER_COMMAND_MAX as u32;
-    let first = find_letters(admin, channel, filter, 0, page).await?.value;
-    let mut done = Some(DeadLettersDone::new(first.list.ledger.dead_channel));
-    let (mut letters, mut left) = (first.list.letters, first.matched);
-    while left > 0
-        && let Some(last) =
-            letters.iter().rfind(|letter| letter.seq <= through).map(|letter| letter.seq)
-    {
-        letters.retain(|letter| letter.seq <= through);
-        letters.truncate(usize::try_from(left).unwrap_or(usize::MAX));
-        left -= letters.len() as u64;
-        let part: SeqRanges = letters.iter().map(|letter| letter.seq).collect();
-        let some = apply_to_batch(admin, channel, &part, action).await?;
-        let full = some
-            .outcomes
-            .iter()
-            .any(|outcome| outcome.error.as_ref().is_some_and(|error| error.code.retryable()));
-        add(&mut done, some);
-        if full {
-            break;
-        }
-        letters = find_letters(admin, channel, filter, last.saturating_add(1), page)
-            .await?
-            .value
-            .list
-            .letters;
-    }
-    Ok(done.unwrap_or_else(|| DeadLettersDone::new(channel.clone())))
-}
-
-async fn apply_to_batch(
-    admin: &Admin,
-    channel: &Name,
-    letters: &SeqRanges,
-    action: Action,
-) -> Result<DeadLettersDone, Failure> {
-    Ok(match action {
-        Action::Replay { to_all } => admin.replay_letters(channel, letters, to_all).await?.value,
-        Action::Drop => admin.drop_letters(channel, letters).await?.value,
-    })
 }
 
 fn add(done: &mut Option<DeadLettersDone>, more: DeadLettersDone) {

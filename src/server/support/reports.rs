@@ -4,6 +4,7 @@ mod damage;
 mod forecast;
 mod identities;
 mod job_status;
+mod letters;
 mod search;
 mod until;
 
@@ -14,6 +15,7 @@ pub use self::damage::{find_damage, next_of_proxy, next_of_subscriber, unreadabl
 pub use self::forecast::{forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
 pub use self::job_status::{JobStatusReport, job_status_report};
+pub use self::letters::{LetterAction, LettersTaken};
 pub(crate) use self::search::id_filter;
 pub use self::search::{explain_by_id, find_letters};
 pub use self::until::Until;

@@ -29,6 +29,9 @@ pub struct DeadLetterList {
     #[serde(flatten)]
     pub ledger: DeadLetterLedger,
     pub letters: Vec<DeadLetterReport>,
+    /// The jobs that were given up, and become dead letters when there is room.
+    #[serde(default)]
+    pub spent: u64,
 }
 
 /// Selects dead letters. The default selects all.

@@ -71,6 +71,7 @@ impl AdminContext {
                 let own = dead.dead_letters_from(0).filter(|(_, letter)| sees(letter));
                 let sizes: Vec<u64> =
                     own.filter_map(|(seq, _)| Some(u64::from(dead.slot(seq)?.size))).collect();
+                page.spent = 0;
                 page.ledger.kept = sizes.len() as u64;
                 page.ledger.kept_bytes = sizes.iter().sum();
             }
@@ -185,7 +186,11 @@ fn list(
     now_us: u64,
 ) -> Result<DeadLetterList, Rejection> {
     let Some(channel) = find(machine, name)? else {
-        return Ok(DeadLetterList { ledger: empty_ledger(dead_name(name)), letters: Vec::new() });
+        return Ok(DeadLetterList {
+            ledger: empty_ledger(dead_name(name)),
+            letters: Vec::new(),
+            spent: 0,
+        });
     };
     let letters = channel
         .dead_letters_from(from)
@@ -194,17 +199,15 @@ fn list(
         .filter_map(|(seq, letter)| {
             Some(report(machine, seq, letter, &channel.slot(seq)?, now_us))
         });
-    Ok(DeadLetterList { ledger: dead_letter_ledger(channel), letters: letters.collect() })
+    let spent =
+        machine.channel_by_name(&origin_name(name)).map_or(0, |of| machine.spent_jobs(of.id()));
+    Ok(DeadLetterList { ledger: dead_letter_ledger(channel), letters: letters.collect(), spent })
 }
 
 /// Refuses a name that neither a proxy of the original channel nor a dead letter has.
 fn check_proxy(machine: &Machine, name: &Name, proxy: &Name) -> Result<(), Rejection> {
     let mut letters = find(machine, name)?.into_iter().flat_map(|dead| dead.dead_letters_from(0));
-    let origin = name
-        .as_str()
-        .strip_suffix(limits::DEAD_LETTER_SUFFIX)
-        .and_then(|stem| Name::new(stem).ok());
-    let origin = origin.as_ref().unwrap_or(name);
+    let origin = &origin_name(name);
     let exists =
         machine.channel_by_name(origin).is_some_and(|channel| channel.proxy(proxy).is_some());
     if exists || letters.any(|(_, letter)| letter.proxy_name == *proxy) {
@@ -218,6 +221,12 @@ fn matches(filter: &DeadLetterFilter, letter: &DeadLetter) -> bool {
         && filter.reason.as_deref().is_none_or(|part| {
             letter.reason.to_ascii_lowercase().contains(&part.to_ascii_lowercase())
         })
+}
+
+/// The name of the original channel, given either that name or the dead-letter channel's.
+fn origin_name(name: &Name) -> Name {
+    let stem = name.as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX);
+    stem.and_then(|stem| Name::new(stem).ok()).unwrap_or_else(|| name.clone())
 }
 
 /// The name of the dead-letter channel, given either that name or the original channel's.

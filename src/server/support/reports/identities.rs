@@ -37,7 +37,7 @@ pub async fn identify_letters(
     found: Answer<DeadLettersFound>,
 ) -> Result<Answer<IdentifiedLetters>, AdminError> {
     let Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value } = found;
-    let DeadLetterList { ledger, letters } = value.list;
+    let DeadLetterList { ledger, letters, .. } = value.list;
     let mut identities = BTreeMap::<Seq, EventIdentity>::new();
     for part in letters.chunks(limits::JOBS_PER_REQUEST_MAX as usize) {
         let mut seqs: Vec<Seq> = part.iter().map(|letter| letter.seq).collect();

@@ -14,12 +14,14 @@ use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::core::filter::Origin;
-use crate::support::reports::{IdentifiedLetters, find_letters, identify_letters};
+use crate::support::reports::{
+    IdentifiedLetters, LetterAction, LettersTaken, find_letters, identify_letters,
+};
 use crate::types::limits::{
     DEAD_LETTER_SUFFIX, DEAD_LETTERS_PER_COMMAND_MAX as PAGE_MAX, FRAME_BYTES_MAX,
 };
 use crate::types::{Code, EventBytes, Name, Rejection, Seq, SeqRanges, Start};
-use crate::wire::admin::{Answer, DeadLetterFilter, DeadLetterReport, DeadLettersDone, EventQuery};
+use crate::wire::admin::{Answer, DeadLetterFilter, DeadLetterReport, EventQuery};
 
 /// The length of a list, unless the request says so.
 const PAGE: u64 = 100;
@@ -128,7 +130,7 @@ struct ReplayRequest {
     /// The sequences of the dead letters.
     #[schema(max_items = 1000)]
     seqs: Option<Vec<u64>>,
-    /// Every dead letter that exists when the request arrives.
+    /// Every dead letter that exists when the request arrives, and then the jobs that waited for room.
     all: Option<bool>,
     /// Only the dead letters of this proxy.
     proxy: Option<Name>,
@@ -143,15 +145,15 @@ struct ReplayRequest {
 /// The status is 200 even if some are unknown or refused: look at `unknown` and `refused`.
 #[utoipa::path(post, path = "/v1/channels/{channel}/dead-letters/replay", tag = "dead letters",
     request_body(content = ReplayRequest, description = "The dead letters."),
-    responses((status = 200, description = "What became of them.", body = Answer<DeadLettersDone>)))]
+    responses((status = 200, description = "What became of them.", body = Answer<LettersTaken>)))]
 async fn replay_dead_letters(
     caller: Caller,
     Path(channel): Path<Name>,
     Json(body): Json<ReplayRequest>,
 ) -> Reply {
-    let action = Action::Replay { to_all: body.to_all.unwrap_or(false) };
+    let action = LetterAction::Replay { to_all: body.to_all.unwrap_or(false) };
     let filter = DeadLetterFilter::new(body.proxy, body.reason);
-    action.apply(&caller.admin(), &channel, body.seqs, body.all, &filter).await
+    apply(action, &caller.admin(), &channel, body.seqs, body.all, &filter).await
 }
 
 /// Either `seqs`, or any of `all`, `proxy` and `reason`.
@@ -173,102 +175,48 @@ struct DropRequest {
 }
 
 /// Delete dead letters
+///
+/// Jobs that waited for room become dead letters, and are not deleted: look at `new_letters` and `spent`.
 #[utoipa::path(post, path = "/v1/channels/{channel}/dead-letters/drop", tag = "dead letters",
     request_body(content = DropRequest, description = "The dead letters."),
-    responses((status = 200, description = "What became of them.", body = Answer<DeadLettersDone>)))]
+    responses((status = 200, description = "What became of them.", body = Answer<LettersTaken>)))]
 async fn drop_dead_letters(
     caller: Caller,
     Path(channel): Path<Name>,
     Json(body): Json<DropRequest>,
 ) -> Reply {
     let filter = DeadLetterFilter::new(body.proxy, body.reason);
-    let action = Action::Drop { through: body.through.unwrap_or(Seq::MAX) };
-    action.apply(&caller.admin(), &channel, body.seqs, body.all, &filter).await
+    let action = LetterAction::Drop { through: body.through.unwrap_or(Seq::MAX) };
+    apply(action, &caller.admin(), &channel, body.seqs, body.all, &filter).await
 }
 
-#[derive(Clone, Copy)]
-enum Action {
-    Replay { to_all: bool },
-    Drop { through: Seq },
-}
-
-type Done = Result<Answer<DeadLettersDone>, AdminError>;
-
-impl Action {
-    async fn apply(
-        self,
-        admin: &Admin,
-        channel: &Name,
-        seqs: Option<Vec<Seq>>,
-        all: Option<bool>,
-        filter: &DeadLetterFilter,
-    ) -> Reply {
-        let hint =
-            r#"send {"seqs":[1,2]}, {"all":true}, or `proxy` and `reason` in place of `all`"#;
-        match (seqs, all.unwrap_or(false) || !filter.is_empty()) {
-            (Some(seqs), false) if seqs.len() as u64 > PAGE_MAX => {
-                let message = format!("a request names at most {PAGE_MAX} dead letters");
-                Err(ApiError::malformed(message).hint(hint))
-            }
-            (Some(seqs), false) => ok(&self.apply_to(admin, channel, self.select(seqs)).await?),
-            (None, true) => ok(&self.apply_to_all(admin, channel, filter).await?),
-            _ => Err(ApiError::malformed("the body needs either `seqs` or `all`").hint(hint)),
+async fn apply(
+    action: LetterAction,
+    admin: &Admin,
+    channel: &Name,
+    seqs: Option<Vec<Seq>>,
+    all: Option<bool>,
+    filter: &DeadLetterFilter,
+) -> Reply {
+    let hint = r#"send {"seqs":[1,2]}, {"all":true}, or `proxy` and `reason` in place of `all`"#;
+    match (seqs, all.unwrap_or(false) || !filter.is_empty()) {
+        (Some(seqs), false) if seqs.len() as u64 > PAGE_MAX => {
+            let message = format!("a request names at most {PAGE_MAX} dead letters");
+            Err(ApiError::malformed(message).hint(hint))
         }
-    }
-
-    /// Those of the sequences that the action applies to.
-    fn select(self, seqs: impl IntoIterator<Item = Seq>) -> SeqRanges {
-        match self {
-            Action::Replay { .. } => seqs.into_iter().collect(),
-            Action::Drop { through } => seqs.into_iter().filter(|seq| *seq <= through).collect(),
+        (Some(seqs), false) => {
+            let letters: SeqRanges = seqs.into_iter().filter(|seq| action.includes(*seq)).collect();
+            ok(&action.apply_to(admin, channel, &letters).await?)
         }
-    }
-
-    async fn apply_to(self, admin: &Admin, channel: &Name, letters: SeqRanges) -> Done {
-        match self {
-            Action::Replay { to_all } => admin.replay_letters(channel, &letters, to_all).await,
-            Action::Drop { .. } => admin.drop_letters(channel, &letters).await,
-        }
-    }
-
-    /// Takes as many dead letters as exist now, so that it ends although replayed ones fail again.
-    async fn apply_to_all(self, admin: &Admin, channel: &Name, filter: &DeadLetterFilter) -> Done {
-        let (head, found) = split(find_letters(admin, channel, filter, 0, 1).await?);
-        let mut done = DeadLettersDone::new(found.list.ledger.dead_channel);
-        match self.apply_to_pages(admin, channel, filter, found.matched, &mut done).await {
-            Ok(()) => Ok(with(&head, done)),
-            Err(error) => match done.replayed + done.dropped {
-                0 => Err(error),
-                count => Err(AdminError::Unknown {
+        (None, true) => {
+            let stopped = |(error, count)| match count {
+                0 => error,
+                _ => AdminError::Unknown {
                     reason: format!("the request stopped after {count} dead letters: {error}"),
-                }),
-            },
+                },
+            };
+            ok(&action.apply_to_all(admin, channel, filter).await.map_err(stopped)?)
         }
-    }
-
-    async fn apply_to_pages(
-        self,
-        admin: &Admin,
-        channel: &Name,
-        filter: &DeadLetterFilter,
-        mut left: u64,
-        done: &mut DeadLettersDone,
-    ) -> Result<(), AdminError> {
-        let mut from = 0;
-        while left > 0 {
-            let page = find_letters(admin, channel, filter, from, left.min(PAGE_MAX) as u32)
-                .await?
-                .value
-                .list;
-            let Some(last) = page.letters.last() else { break };
-            (from, left) = (last.seq + 1, left.saturating_sub(page.letters.len() as u64));
-            let letters = self.select(page.letters.iter().map(|letter| letter.seq));
-            if letters.is_empty() {
-                break;
-            }
-            let outcomes = self.apply_to(admin, channel, letters).await?.value.outcomes;
-            outcomes.into_iter().for_each(|outcome| done.add(outcome));
-        }
-        Ok(())
+        _ => Err(ApiError::malformed("the body needs either `seqs` or `all`").hint(hint)),
     }
 }

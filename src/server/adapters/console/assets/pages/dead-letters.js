@@ -26,7 +26,13 @@ function summary(done, verb, key) {
     const { message, hint } = done.outcomes.find(({ error }) => error).error;
     throw Object.assign(new Error(`${text} ${count(done.refused)} refused: ${message}`), { hint });
   }
-  return done.unknown > 0 ? `${text} ${count(done.unknown)} no longer existed.` : text;
+  const notes = [
+    done.unknown > 0 && `${count(done.unknown)} no longer existed.`,
+    done.new_letters > 0 &&
+      `Jobs that waited for room, or have failed meanwhile, are now dead letters: ${count(done.new_letters)}.`,
+    done.spent > 0 && `Jobs that still wait for room: ${count(done.spent)}.`,
+  ];
+  return [text, ...notes.filter(Boolean)].join(" ");
 }
 
 /** `which` is `{seqs}`, `{all}` or a selection, and `what` says it in words. */
