@@ -30,10 +30,33 @@ async fn sub_reads_from_a_position_until_another() {
         let lines = run(&cluster, &format!("sub c {flags}")).await;
         assert_eq!(Vec::from_iter(seqs(&lines)), expected, "{flags}");
     }
-    run(&cluster, "pub c urgent --priority 5").await;
-    let output = cluster.run(&["sub", "c", "--name", "f", "--from", "all", "--until", "1"]).await;
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains("order_policy to fifo"), "{said}");
+}
+
+#[tokio::test]
+async fn sub_reaches_its_end_behind_more_urgent_events_than_fit_in_flight() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create c").await;
+    let proxies = [
+        ("plain", ""),
+        ("narrow", " --max-in-flight 1 --max-deliveries 1"),
+        ("fair", " --qos fair_by_key=true"),
+        ("ordered", " --qos order_by_key=true"),
+    ];
+    for (name, flags) in proxies {
+        run(&cluster, &format!("proxy create c {name}{flags}")).await;
+    }
+    run(&cluster, "pub c early --key k --count 2 --quiet").await;
+    run(&cluster, "pub c sooner --key k --priority 1").await;
+    run(&cluster, "pub c urgent --key k --priority 5 --count 40000 --quiet").await;
+    for (name, _) in proxies {
+        let lines = run(&cluster, &format!("sub c --name {name} --until 3")).await;
+        assert_eq!(Vec::from_iter(seqs(&lines)), [1, 2, 3], "{name}");
+        let next = run(&cluster, &format!("pull c --name {name} --batch 1 --wait 20")).await;
+        assert_eq!(Vec::from_iter(seqs(&next)), [4], "{name}");
+    }
+    let has_rest = |proxy: &serde_json::Value| proxy["acked"] == 4 && proxy["pending"] == 39_999;
+    let shown = run(&cluster, "channel show c").await;
+    assert!(shown[0]["proxies"].as_array().unwrap().iter().all(has_rest), "{shown:?}");
 }
 
 #[tokio::test]

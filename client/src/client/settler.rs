@@ -198,6 +198,16 @@ impl Settler {
         self.queue(|conversation, key| conversation.snooze(key, seq, delay_ms)).await
     }
 
+    /// Releases an event that lies after `last`, and asks for no more of those. The leader forgets that with
+    /// the connection, so call this for each one that comes.
+    ///
+    /// # Errors
+    /// As [`Settler::settle`].
+    #[doc(hidden)]
+    pub async fn release_beyond(&self, seq: Seq, last: Seq) -> Result<(), Rejection> {
+        self.queue(|conversation, key| conversation.release_beyond(key, seq, last)).await
+    }
+
     /// Moves the events to the dead-letter channel, with `reason`.
     ///
     /// # Errors

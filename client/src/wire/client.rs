@@ -283,6 +283,10 @@ impl Nack {
     pub const AT_ONCE: u64 = 1;
     /// Added to a `delay_ms`, so that no failed attempt is counted.
     const SNOOZE: u64 = 1 << 62;
+    /// Added to a sequence, to release the events and to get none after that sequence.
+    const END: u64 = 1 << 63;
+    /// The greatest such sequence.
+    const LAST_MAX: u64 = (1 << 62) - 1;
 
     /// The `delay_ms` of a failed attempt. A longer delay is refused, because to cut it would run the job too early.
     pub(crate) fn checked_ms(delay: Duration) -> Result<u64, Rejection> {
@@ -296,6 +300,17 @@ impl Nack {
     /// The `delay_ms` of a snooze, from that of [`Nack::checked_ms`].
     pub(crate) fn snooze(delay_ms: u64) -> u64 {
         Nack::SNOOZE + delay_ms
+    }
+
+    /// The `delay_ms` of a release by a consumer that takes no event after `last`.
+    pub(crate) fn end_after(last: u64) -> u64 {
+        Nack::END + last.min(Nack::LAST_MAX)
+    }
+
+    /// The last event that the consumer takes, if this is such a release.
+    #[doc(hidden)]
+    pub fn last_taken(&self) -> Option<u64> {
+        self.delay_ms.checked_sub(Nack::END).filter(|last| *last <= Nack::LAST_MAX)
     }
 
     /// The delay in milliseconds, if this is a snooze.

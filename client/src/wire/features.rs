@@ -52,6 +52,8 @@ impl Feature {
 
 /// A durable consumer may attach with `Start::UNSET`.
 pub const UNSET_START: Feature = Feature::new(19);
+/// A nack may tell the last event that its consumer takes.
+pub const CONSUMER_ENDS: Feature = Feature::new(19);
 
 #[cfg(test)]
 mod tests {

@@ -22,6 +22,7 @@
 //! - The same holds for an event that is cancelled, or superseded by one that the proxy selects.
 //! - With ordering by key, an event is delivered only once the replicated state shows all earlier
 //!   events of its key as settled. Only a pull that asks for batches gets several together.
+//! - A consumer gets no event beyond its end: see `proxy/ends.rs`.
 //! - A key at its limit blocks no other key. With `fair_by_key`, keys take turns within a rank: see
 //!   `proxy/key_order.rs`.
 //! - An exclusive proxy delivers only to its committed holder, with the holder's fencing token. A

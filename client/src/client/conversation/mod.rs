@@ -263,6 +263,13 @@ impl Conversation {
         }
     }
 
+    /// Releases a delivery, and asks for no event after `last`.
+    pub(super) fn release_beyond(&mut self, key: Key, seq: Seq, last: Seq) {
+        if let Some(consumer) = self.consumers.get_mut(&key) {
+            consumer.special_nack(seq, Nack::end_after(last), &mut self.last_batch);
+        }
+    }
+
     /// Adds the reason to the nack that a consumer has just given.
     pub(super) fn add_reason(&mut self, key: Key, seq: Seq, reason: &str) {
         if let Some(consumer) = self.consumers.get_mut(&key) {

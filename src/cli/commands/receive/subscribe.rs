@@ -31,9 +31,6 @@ const PRINT_BATCH: u32 = 64;
 /// The silence after which the command asks once whether its next event is damaged.
 const SILENCE_CHECKED: Duration = Duration::from_secs(5);
 
-/// How long an event beyond `--until` is put off while earlier ones are still to come.
-const BEYOND_END_SNOOZE: Duration = Duration::from_secs(1);
-
 /// Runs `sub`.
 pub async fn subscribe(common: &Common, flags: &Subscribe) -> Result<Exit, Failure> {
     let mut options = SubscribeOptions {
@@ -207,7 +204,6 @@ impl Run<'_> {
         let next_check = || flags.until.is_none().then(|| Instant::now() + SILENCE_CHECKED);
         let mut check_at = next_check();
         let mut check = Fuse::terminated();
-        let mut is_outranked = false;
         while self.left > 0 {
             let most = self.left.min(at_once.into()) as u32;
             let pause = self.until.as_ref().map(Until::pause);
@@ -256,15 +252,6 @@ impl Run<'_> {
             let (batch, beyond): (Vec<_>, Vec<_>) = batch.into_iter().partition(|delivery| {
                 self.until.as_mut().is_none_or(|until| until.admits(delivery))
             });
-            if beyond.iter().any(|delivery| delivery.event.qos().priority > 0)
-                && self.flags.name.is_some()
-                && !std::mem::replace(&mut is_outranked, true)
-            {
-                notes::say(
-                    "warning: events after --until have a priority, so they can come first and keep the \
-                     earlier ones back; leave out --until, or set the proxy's order_policy to fifo",
-                );
-            }
             let beyond: Vec<Seq> = beyond.iter().map(|delivery| delivery.seq).collect();
             let _leases = (!beyond.is_empty()).then(|| settler.keep_leased(&beyond));
             self.left -= batch.len() as u64;
@@ -282,9 +269,10 @@ impl Run<'_> {
                 handler.unhandled.extend(beyond);
                 return handled;
             }
-            // Holding them could fill max_in_flight, and so keep the earlier events back.
+            // Later events of a higher priority would otherwise keep the earlier ones back.
+            let last = self.until.as_ref().map_or(Seq::MAX, Until::last_seq);
             for seq in beyond {
-                settler.snooze(seq, BEYOND_END_SNOOZE).await?;
+                settler.release_beyond(seq, last.min(seq.saturating_sub(1))).await?;
             }
             idle_at = Instant::now() + idle;
         }

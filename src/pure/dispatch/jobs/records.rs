@@ -29,7 +29,8 @@ impl Queue {
         jobs.totals = totals.filter(|_| totals != known.totals.as_ref()).cloned();
         // A large prefetch has long runs of equal jobs, each of which is converted once.
         let facts = |seq| {
-            let attempt = self.window.get(seq).and_then(attempt_of);
+            let entry = self.window.get(seq).or_else(|| self.ends.set_aside.get(&seq));
+            let attempt = entry.and_then(attempt_of);
             (attempt, self.failures.get(seq), known.attempts.get(seq), known.failures.get(seq))
         };
         let ranges: Vec<SeqRange> = leases.iter().map(|(range, _)| range).collect();

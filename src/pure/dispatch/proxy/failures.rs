@@ -133,9 +133,11 @@ impl Queue {
         let failures = &mut self.failures;
         failures.count(1, failure.clone(), is_last);
         if failures.events.len() >= FORGET_AT.max(2 * failures.kept) {
-            failures
-                .events
-                .retain(|seq, _| self.window.holds(*seq) || self.exhausted.contains(*seq));
+            failures.events.retain(|seq, _| {
+                self.window.holds(*seq)
+                    || self.exhausted.contains(*seq)
+                    || self.ends.set_aside.contains_key(seq)
+            });
             failures.kept = failures.events.len();
         }
         if let Failure::Reported(text) = &failure

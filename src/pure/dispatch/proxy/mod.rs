@@ -3,6 +3,7 @@
 pub mod attempts;
 pub mod claims;
 pub mod delays;
+pub mod ends;
 pub mod exclusive;
 pub mod failures;
 pub mod key_order;

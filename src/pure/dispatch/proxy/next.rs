@@ -43,10 +43,15 @@ pub(super) enum Source {
 }
 
 impl Queue {
-    /// Takes the first event in order, whether a redelivery or a new one.
-    pub(super) fn next<F: StateView>(&mut self, context: &DispatchContext<F>) -> Option<Next> {
+    /// Takes the first event in order, whether a redelivery or a new one. It stays if it is not before `end`.
+    pub(super) fn next<F: StateView>(
+        &mut self,
+        context: &DispatchContext<F>,
+        end: Option<Seq>,
+    ) -> Option<Next> {
         let service = self.definition.service;
         let scope = self.scope(context, &service);
+        let end = end.map_or(scope.end, |end| end.min(scope.end));
         let new = self.may_grow().then(|| self.first_outside_window(context.view, scope)).flatten();
         let ready = self.ready.first().copied();
         // By its sequence, a redelivery would wait for the backlog that it has overtaken.
@@ -56,14 +61,14 @@ impl Queue {
         let is_ready = first == ready;
         let chosen = if is_ready { ready } else { new.map(|(place, _)| place) };
         // After a change of the filter, even an event that was delivered must pass again.
-        let first = first.filter(|_| chosen.is_some_and(|(_, seq)| seq < scope.end));
+        let first = first.filter(|_| chosen.is_some_and(|(_, seq)| seq < end));
         let new = first.and(new).filter(|_| !is_ready);
         if let Some((place, Source::UnreadPage)) = new {
             self.stall_at_unread_page(place);
             return None;
         }
         let had_turn = self.retries.had_turn;
-        let retry = self.retries.take(first, scope.end);
+        let retry = self.retries.take(first, end);
         if let Some((_, seq)) = retry.or(first.filter(|_| is_ready)) {
             return self.take_ready(seq);
         }
@@ -161,17 +166,23 @@ impl Queue {
         if passed.is_some_and(|((_, seq), _)| self.progress.is_past(seq)) {
             return passed;
         }
+        let scope = Scope { end: scope.end.min(self.ends.farthest), ..scope };
         let fresh = self.next_new(view, scope).map(|place| (place, Source::Cursor));
         passed.into_iter().chain(fresh).chain(self.first_in_pages(view, scope)).min()
     }
 
     fn take_ready(&mut self, seq: Seq) -> Option<Next> {
-        let entry = self.window.get(seq)?;
-        let WindowEntry { rank, delivery: delivered, attempts, has_record, .. } = *entry;
+        let next = self.after(self.window.get(seq)?);
+        self.ready.remove(&(next.rank, seq));
+        self.retries.ready.remove(&(next.rank, seq));
+        Some(next)
+    }
+
+    /// The delivery that follows the one of this entry.
+    pub(super) fn after(&self, entry: &WindowEntry) -> Next {
+        let WindowEntry { seq, rank, delivery: delivered, attempts, has_record, .. } = *entry;
         let earlier = Some(entry.lease()).filter(|lease| lease.tenure < self.tenure);
-        self.ready.remove(&(rank, seq));
-        self.retries.ready.remove(&(rank, seq));
-        Some(Next { seq, rank, delivered, earlier, has_record, attempts, is_admitted: false })
+        Next { seq, rank, delivered, earlier, has_record, attempts, is_admitted: false }
     }
 
     fn take_new(&mut self, (rank, seq): Place, source: Source) -> Next {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::delays::Redelivery;
+use super::ends::Ends;
 use super::exclusive::HolderState;
 use super::failures::{Failure, Failures, Reasons};
 use super::key_order::{KeyOrder, KeyRules};
@@ -40,7 +41,8 @@ const LEASE_GRAIN_MS: (u64, u64) = (1, 1000);
 /// - in `passed`: its settlement failed, its start time came late, or it matches a changed filter;
 /// - in the channel's index: skipped because its start time has not come;
 /// - in `key_order`: read ahead, or skipped because of other events of its key;
-/// - in `filter`: skipped because it did not pass.
+/// - in `filter`: skipped because it did not pass;
+/// - beyond the `ends` of all consumers.
 #[derive(Debug)]
 pub(crate) struct Queue {
     pub(crate) id: ProxyId,
@@ -109,6 +111,7 @@ pub(crate) struct Queue {
     /// The size of `left` after those without events in flight were last removed.
     left_pruned: usize,
     pub(crate) holder_state: HolderState,
+    pub(crate) ends: Ends,
     /// The attached consumers that may have demand.
     pub(crate) turns: RoundRobin<ConsumerKey>,
     /// The consumers that got an event in the current round.
@@ -162,6 +165,7 @@ impl Queue {
             left: BTreeMap::new(),
             left_pruned: 0,
             holder_state: HolderState::default(),
+            ends: Ends::default(),
             turns: RoundRobin::default(),
             round: Vec::new(),
         }
@@ -207,6 +211,7 @@ impl Queue {
             && self.window.is_empty()
             && self.settling.is_empty()
             && self.passed.is_empty()
+            && self.ends.set_aside.is_empty()
             && self.key_order.is_empty()
             && self.pages.ranked.len() == 0
             && self.holder_state.is_idle()
@@ -232,6 +237,7 @@ impl Queue {
         let identity = self.attached.remove(&consumer);
         self.turns.remove(consumer);
         self.of_webhook.remove(&consumer);
+        self.ends.of_consumer.remove(&consumer);
         self.silent.remove(&consumer);
         self.abandoned.remove(&consumer);
         // Its claim may have been a late one, so that the earlier connection is still in use.
@@ -369,6 +375,7 @@ impl Queue {
         events.iter().for_each(|range| self.release_keys(range));
         self.exhausted.remove_all(events);
         self.had.remove_all(events);
+        self.ends.settled(events);
     }
 
     /// Forgets the delivered events that were settled without this proxy's doing.
@@ -376,6 +383,7 @@ impl Queue {
         let mut seqs: Vec<Seq> = self.window.iter().map(|slot| slot.seq).collect();
         // An event of an inherited batch holds its key before it enters the window.
         seqs.extend(self.key_order.outstanding.keys().filter(|seq| !self.settling.contains(**seq)));
+        seqs.extend(self.ends.set_aside.keys());
         seqs.retain(|seq| !view.is_pending(self.id, *seq));
         seqs.sort_unstable();
         self.settled(&seqs.into_iter().collect());

@@ -158,7 +158,7 @@ impl Queue {
                 || self.key_order.waits(seq)
                 || self.is_excluded(seq)
         };
-        view.is_pending(self.id, seq) && !is_known()
+        seq < self.ends.farthest && view.is_pending(self.id, seq) && !is_known()
     }
 
     /// Finds a page's next events in its records, if its cursor has none left.

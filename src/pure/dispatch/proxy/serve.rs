@@ -234,15 +234,14 @@ impl Queue {
                 continue;
             };
             if recipients == Recipients::Pullers && !consumers.pulls(consumer) {
-                if passed == Some(consumer) {
-                    break;
+                if self.pass_over(consumer, &mut passed) {
+                    continue;
                 }
-                passed.get_or_insert(consumer);
-                self.turns.rotate();
-                continue;
+                break;
             }
-            passed = None;
-            let takes_batches = terms.key_batches && self.key_order.rules.is_ordered;
+            let end = self.ends.early_end(consumer);
+            let takes_batches =
+                terms.key_batches && self.key_order.rules.is_ordered && end.is_none();
             self.key_order.has_batches |= takes_batches;
             let candidate = if let Some(key) = batch_key.take() {
                 let next = self.next_of_batch(context, key);
@@ -253,9 +252,15 @@ impl Queue {
                 };
                 candidate
             } else {
-                let Some(candidate) = self.candidate(context) else { break };
+                let Some(candidate) = self.candidate(context, end) else {
+                    if end.is_some() && self.pass_over(consumer, &mut passed) {
+                        continue;
+                    }
+                    break;
+                };
                 candidate
             };
+            passed = None;
             let key = candidate.event.order_key;
             let Next { seq, rank, attempts, .. } = candidate.next;
             let failed = attempts.failed;
@@ -281,6 +286,16 @@ impl Queue {
         given
     }
 
+    /// Gives the turn to the next consumer. Returns false if all were passed over since `first` was.
+    fn pass_over(&mut self, consumer: ConsumerKey, first: &mut Option<ConsumerKey>) -> bool {
+        if *first == Some(consumer) {
+            return false;
+        }
+        first.get_or_insert(consumer);
+        self.turns.rotate();
+        true
+    }
+
     /// Makes a candidate from the window the next event again.
     fn put_back(&mut self, place: (Rank, Seq), failed: u32) {
         if Retries::is_for(failed, &self.definition.service) {
@@ -292,9 +307,13 @@ impl Queue {
 
     /// The first deliverable event in order. Settled, expired and exhausted events on the way are
     /// dealt with.
-    fn candidate<F: StateView>(&mut self, context: &DispatchContext<F>) -> Option<Candidate> {
+    fn candidate<F: StateView>(
+        &mut self,
+        context: &DispatchContext<F>,
+        end: Option<Seq>,
+    ) -> Option<Candidate> {
         loop {
-            let next = self.next(context)?;
+            let next = self.next(context, end)?;
             if let Some(candidate) = self.check_deliverable(context, next) {
                 return Some(candidate);
             }
@@ -320,6 +339,13 @@ impl Queue {
         mut next: Next,
     ) -> Option<Candidate> {
         let (seq, view) = (next.seq, context.view);
+        if seq >= self.ends.farthest {
+            self.set_aside(seq, next.delivered > 0);
+            return None;
+        }
+        if let Some(entry) = self.ends.set_aside.get(&seq).filter(|_| !self.window.holds(seq)) {
+            next = Next { rank: next.rank, is_admitted: next.is_admitted, ..self.after(entry) };
+        }
         let gone = next.delivered > 0 && !view.is_pending(self.id, seq);
         let slot = view.slot(self.definition.channel, seq).filter(|_| !gone);
         let Some(slot) = slot else {
@@ -478,6 +504,7 @@ impl Queue {
             state,
         };
         self.note_user(user);
+        self.ends.set_aside.remove(&seq);
         let is_retry = delivered > 0 && self.window.holds(seq);
         let former = if is_retry { State::Ready } else { State::Vacant };
         self.count_for_key((rank, seq), slot.key, former, state);

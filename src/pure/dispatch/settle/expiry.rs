@@ -21,7 +21,8 @@ impl Queue {
         index: &EventIndex,
         now: Timestamp,
     ) -> bool {
-        if !self.progress.fits(&self.definition.service)
+        if self.follow_ends()
+            || !self.progress.fits(&self.definition.service)
             || self.key_order.needs_rebuild(&self.definition)
         {
             self.reorder(view);

@@ -268,3 +268,45 @@ fn a_batch_holds_its_key_and_goes_again_in_order() {
     assert_eq!(rig.pull(9), [3]);
     assert_eq!(rig.pull(9), NOTHING);
 }
+
+#[test]
+fn a_consumer_with_an_end_gets_the_events_behind_urgent_later_ones() {
+    let rules: [fn(&mut ProxyQos); 5] = [
+        |_| {},
+        |service| service.max_in_flight = 1,
+        |service| service.by_key = true,
+        |service| service.fair_by_key = true,
+        |service| service.max_in_flight_per_key = 1,
+    ];
+    for (case, rule) in rules.into_iter().enumerate() {
+        let mut rig = Rig::new(|proxy| {
+            let service = &mut proxy.facts.service;
+            (service.order, service.max_deliveries) = (Order::Priority, 1);
+            rule(service);
+        });
+        rig.publish(1, 1, 0);
+        rig.publish(1, 1, 1);
+        rig.publish(1, 100, 5);
+        assert_eq!(rig.pull(1), [3], "{case}");
+        rig.dispatcher.release(PROXY, Some(WORKER), &SeqRanges::from_iter([3]));
+        rig.dispatcher.end_after(PROXY, WORKER, 2);
+        assert_eq!(rig.pull(1), [2], "{case}");
+        rig.ack(2);
+
+        // The order holds again while another consumer takes the later events.
+        let other = ConsumerKey(2);
+        let consumer = (other, ConsumerIdentity::default());
+        rig.dispatcher
+            .attach(&rig.facts, consumer, Attachment::Durable(PROXY), Mode::Pull)
+            .unwrap();
+        assert_eq!(rig.pull(1), NOTHING, "{case}");
+        for seq in 3..=102 {
+            let pull = Pull { request: 1, events_max: 1, bytes_max: 1 << 20, deadline: rig.now };
+            rig.dispatcher.pull(other, pull).unwrap();
+            let delivered = if seq < 102 { rig.pull(1) } else { rig.run() };
+            assert_eq!(delivered, [seq], "{case}");
+            rig.ack(seq);
+        }
+        assert_eq!(rig.pull(1), [1], "{case}");
+    }
+}

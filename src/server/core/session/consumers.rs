@@ -395,7 +395,9 @@ fn check_settle(settle: &Settle, of_one: bool) -> Result<(), Rejection> {
         return bad(message, "name the one that was delivered".into());
     }
     let is_special = |nack: &Nack| {
-        matches!(nack.delay_ms, Nack::RELEASE | Nack::BACK_OFF) || nack.snooze_ms().is_some()
+        matches!(nack.delay_ms, Nack::RELEASE | Nack::BACK_OFF)
+            || nack.snooze_ms().is_some()
+            || nack.last_taken().is_some()
     };
     let mut delayed = settle.nacks.iter().filter(|nack| !is_special(nack));
     if let Some(nack) = delayed.find(|n| n.delay_ms > limits::NACK_DELAY_MS_MAX) {

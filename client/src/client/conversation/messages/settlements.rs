@@ -4,10 +4,14 @@ use std::time::Duration;
 
 use crate::client::conversation::{Conversation, RequestPurpose};
 use crate::types::{ProxyId, limits};
-use crate::wire::{ClientMessage, Payload, PullNamed, SettleAndPull, SettleReported};
+use crate::wire::all::features::CONSUMER_ENDS;
+use crate::wire::{ClientMessage, Nack, Payload, PullNamed, SettleAndPull, SettleReported};
 
 /// No settlement is added to a message of this size, which leaves room for the largest one.
 const JOINED_BYTES_TARGET: usize = limits::MESSAGE_HEAD_BYTES_MAX / 8;
+
+/// How long an event beyond a consumer's end is put off at a leader that knows no ends.
+const BEYOND_END_SNOOZE_MS: u64 = 1000;
 
 impl Conversation {
     /// Verdicts go first, so that settled events are not redelivered.
@@ -32,13 +36,19 @@ impl Conversation {
 
     /// The next batch of verdicts, for this proxy or for any. It counts as sent.
     fn next_settlement(&mut self, proxy: Option<ProxyId>, now: Duration) -> Option<SettleReported> {
+        let knows_ends = self.welcome().is_some_and(|welcome| CONSUMER_ENDS.is_in(welcome.version));
         let consumers = self.consumers.iter_mut().map(|(key, c)| (*key, &mut c.settling));
         let mut all = consumers.chain(self.tokens.iter_mut().map(|(key, s)| (*key, s)));
         all.find_map(|(key, settling)| {
             if proxy.is_some() && settling.proxy() != proxy {
                 return None;
             }
-            let settle = settling.say(now, &mut self.last_batch)?;
+            let mut settle = settling.say(now, &mut self.last_batch)?;
+            for nack in &mut settle.nacks {
+                if !knows_ends && nack.last_taken().is_some() {
+                    nack.delay_ms = Nack::snooze(BEYOND_END_SNOOZE_MS);
+                }
+            }
             if settling.is_idle() {
                 // Touches are done with once they are sent.
                 self.news.insert(key);

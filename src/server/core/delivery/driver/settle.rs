@@ -80,6 +80,13 @@ impl Driver {
         // A refused batch is sent again whole, so skip its nacks: each must count once.
         for from in holders.into_iter().filter(|_| concluded.is_ok()) {
             for nack in &settle.nacks {
+                if let Some(last) = nack.last_taken() {
+                    self.dispatcher.release(proxy, from, &nack.sequences);
+                    if let Some(consumer) = from {
+                        self.dispatcher.end_after(proxy, consumer, last);
+                    }
+                    continue;
+                }
                 let events = (&nack.sequences, &reasons);
                 match (nack.delay_ms, nack.snooze_ms()) {
                     (wire::Nack::RELEASE, _) => {
