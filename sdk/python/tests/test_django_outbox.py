@@ -338,6 +338,27 @@ def test_transactions_on_two_databases_need_a_choice_of_outbox(
     assert seen == [SHOP, False]
 
 
+def test_another_database_without_autocommit_needs_a_choice_of_outbox(
+    sqlite: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seen.clear()
+    monkeypatch.setattr(_options, "DEFAULT_DB_ALIAS", SHOP)
+    with installed(sqlite), MemoryClient() as client, options(CLIENT=client, OUTBOX=None):
+        call_command("migrate", database=SHOP, verbosity=0)
+        rows().delete()
+        transaction.set_autocommit(False, "other")
+        try:
+            with pytest.raises(ImproperlyConfigured, match="turned off on the database 'other'"):
+                echo.enqueue("refused")
+            with options(OUTBOX=SHOP):
+                echo.enqueue("as advised")
+        finally:
+            transaction.set_autocommit(True, "other")
+        with options(OUTBOX=False):
+            work()
+    assert seen == ["as advised"]
+
+
 def test_without_autocommit_a_worker_sends_what_was_committed(database: Any) -> None:
     transaction.set_autocommit(False, SHOP)
     try:

@@ -99,7 +99,9 @@ class AqueductBackend(BaseTaskBackend):
         result = record.result(self.alias)
         databases = _commit.open_transactions()
         own = self._options.outbox
-        is_in_transaction = databases or (own and _commit.lacks_autocommit(connections[own]))
+        is_in_transaction = databases or (
+            own and (_commit.lacks_autocommit(connections[own]) or _commit.manual_transactions())
+        )
         outbox = self._needed_outbox() if is_in_transaction or self._options["OUTBOX"] else None
         if outbox or (databases and self._options["ENQUEUE_ON_COMMIT"] is not False):
             # Mistakes must raise now, while the transaction can still roll back.

@@ -50,6 +50,12 @@ def commits_unseen(database: Any) -> bool:
     return not (database.commit_on_exit if database.in_atomic_block else database.get_autocommit())
 
 
+def manual_transactions() -> list[Any]:
+    """The databases to which this thread is connected with autocommit turned off."""
+    databases = connections.all(initialized_only=True)
+    return [of for of in databases if of.connection is not None and commits_unseen(of)]
+
+
 def lacks_autocommit(database: Any) -> bool:
     """Like `commits_unseen`, without opening a connection."""
     if database.connection is None:

@@ -71,6 +71,14 @@ class Outbox:
         client = self._backend.client
         own = connections[self.database]
         databases = _commit.open_transactions()
+        manual = [of.alias for of in _commit.manual_transactions() if of is not own]
+        if manual and self._backend._options["OUTBOX"] is None:
+            raise ImproperlyConfigured(
+                f"TASKS[{self._backend.alias!r}]: the task {record.path} is enqueued while "
+                f"autocommit is turned off on the database {manual[0]!r}, whose rollback would not "
+                f"drop a task from the outbox in {self.database!r}. Set OUTBOX to the database "
+                "whose commit alone decides"
+            )
         if own in databases or _commit.commits_unseen(own):
             others = [of.alias for of in databases if of is not own]
             self.refuse_beside(others, f"the task {record.path} is enqueued within")
