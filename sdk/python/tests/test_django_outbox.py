@@ -338,6 +338,21 @@ def test_transactions_on_two_databases_need_a_choice_of_outbox(
     assert seen == [SHOP, False]
 
 
+def test_a_rollback_to_a_savepoint_of_the_callers_drops_a_task(sqlite: dict[str, str]) -> None:
+    seen.clear()
+    with installed(sqlite), MemoryClient() as client, options(CLIENT=client, OUTBOX=SHOP):
+        call_command("migrate", database=SHOP, verbosity=0)
+        rows().delete()
+        with transaction.atomic(SHOP):
+            savepoint = transaction.savepoint(SHOP)
+            echo.enqueue("rolled back")
+            transaction.savepoint_rollback(savepoint, SHOP)
+            echo.enqueue("committed")
+        with options(OUTBOX=False):
+            work()
+    assert seen == ["committed"]
+
+
 def test_another_database_without_autocommit_needs_a_choice_of_outbox(
     sqlite: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -164,8 +164,12 @@ class Outbox:
         if time.monotonic() < _paused_until.get(client, -math.inf):
             return
         try:
-            # After a long transaction, a worker may have been quicker.
-            own = row if time.time() < row.due else self._claim(row.task_id, 0)
+            if time.time() < row.due:
+                # Django calls back although `savepoint_rollback` has undone the row.
+                own = row if self._rows().filter(task_id=row.task_id).exists() else None
+            else:
+                # After a long transaction, a worker may have been quicker.
+                own = self._claim(row.task_id, 0)
             if own:
                 self._send(own, is_repeat=False)
         except Exception:
