@@ -118,6 +118,13 @@ fn add_default_ports(settings: &mut Settings) {
     settings.initial_cluster.iter_mut().for_each(|member| complete(member, port_of(like)));
 }
 
+/// Whether `key` is the setting `known` but for one slip, its underscores, or its ending `_file`.
+fn is_meant(key: &str, known: &str) -> bool {
+    let slips = osa_distance(&key.replace('_', ""), &known.replace('_', ""));
+    // One slip makes another word of a short name, as `peers` of `peer`.
+    (known.len() > 4 && slips <= 1) || known.strip_suffix("_file") == Some(key)
+}
+
 struct Layers {
     /// Every known key with its default, which also gives the key's type.
     defaults: Table,
@@ -153,18 +160,20 @@ impl Layers {
         env: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Vec<String>, ConfigError> {
         let mut warnings = Vec::new();
-        for (variable, text) in env {
+        let env = Vec::from_iter(env);
+        for (variable, text) in &env {
             let Some(key) = variable.strip_prefix(ENV_PREFIX).map(str::to_ascii_lowercase) else {
                 continue;
             };
             if self.defaults.contains_key(&key) {
-                self.add_text(&format!("environment variable {variable}"), &key, &text)?;
+                self.add_text(&format!("environment variable {variable}"), &key, text)?;
             } else if !ENV_NOT_SETTINGS.contains(&variable.as_str()) {
                 let hint = self.nearest(&key);
-                // Only a typo is refused, because scripts and Kubernetes set variables with our prefix
-                // too. One slip makes another word of a short name, as `peers` of `peer`.
-                let is_meant = |known: &String| known.len() > 4 && osa_distance(&key, known) == 1;
-                if self.defaults.keys().any(is_meant) {
+                // A script may write a secret from its variable to the file that the setting names.
+                let has_file = env.iter().any(|(other, _)| *other == format!("{variable}_FILE"));
+                // Only a mistake is refused, because scripts and Kubernetes set variables with our
+                // prefix too.
+                if !has_file && self.defaults.keys().any(|known| is_meant(&key, known)) {
                     let origin = format!("environment variable {variable}");
                     return Err(ConfigError::UnknownKey { origin, key, hint });
                 }
@@ -223,7 +232,9 @@ impl Layers {
     /// " (did you mean …?)" if a known key is near.
     fn nearest(&self, key: &str) -> String {
         let near = |known: &&String| levenshtein(key, known) <= 1 + key.len().min(known.len()) / 3;
-        let found = self.defaults.keys().filter(near).min_by_key(|k| levenshtein(key, k));
+        let meant = self.defaults.keys().find(|known| is_meant(key, known));
+        let found =
+            meant.or_else(|| self.defaults.keys().filter(near).min_by_key(|k| levenshtein(key, k)));
         found.map(|known| format!(" (did you mean '{known}'?)")).unwrap_or_default()
     }
 }
@@ -348,6 +359,16 @@ mod tests {
             load_settings(None, env, &[]).unwrap_err().to_string(),
             "environment variable AQUEDUCT_DATA_DRI: unknown setting 'data_dri' (did you mean 'data_dir'?)"
         );
+    }
+
+    #[test]
+    fn a_secret_in_place_of_its_file_is_refused_unless_the_file_is_named_too() {
+        for variable in ["AQUEDUCT_CLIENT_TOKEN", "AQUEDUCT_TLS_CERT", "AQUEDUCT_CLIENTTOKENFILE"] {
+            let error = load_text("", &[(variable, "hidden")], &[]).unwrap_err().to_string();
+            assert!(error.contains("_file'?") && !error.contains("hidden"), "{error}");
+        }
+        let both = [("AQUEDUCT_CLIENT_TOKEN", "a"), ("AQUEDUCT_CLIENT_TOKEN_FILE", "token")];
+        load_text("", &both, &[]).unwrap();
     }
 
     #[test]
