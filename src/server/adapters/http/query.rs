@@ -15,9 +15,9 @@ pub const ACCESS_TOKEN: &str = "access_token";
 /// The characters of a name that a message quotes.
 const QUOTED_MAX: usize = 64;
 /// Names that are meant to select, on whichever route they are.
-const SELECTING: [&str; 15] = [
+const SELECTING: [&str; 16] = [
     "from", "until", "since", "after", "before", "max", "limit", "offset", "type", "filter",
-    "subject", "key", "proxy", "state", "wait_ms",
+    "subject", "key", "proxy", "state", "status", "wait_ms",
 ];
 
 /// One parameter. Its value is checked only if it is used.

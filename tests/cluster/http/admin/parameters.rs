@@ -41,6 +41,8 @@ async fn a_mistaken_parameter_is_refused_and_a_senders_own_is_ignored() {
     let script = r#"
         POST EVENTS?dealy=5m x -> 400 {"error":{"message":"~'dealy'","hint":"~aqstartms"}}
         POST EVENTS?delay_ms=5000 x -> 400 {"error":{"hint":"~ignore=NAME"}}
+        POST EVENTS?start_time=1h x -> 400 {"error":{"hint":"~aqstartms"}}
+        POST EVENTS?stop_time=1h x -> 400 {"error":{"hint":"~timeout_ms"}}
         POST EVENTS?key=k&expcet=3 x -> 400 {"error":{"hint":"~expect"}}
         POST EVENTS?id=7 x -> 400 {"error":{"hint":"~Idempotency-Key"}}
         POST EVENTS/batch?dry_run=true [] -> 400 {"error":{"message":"~'dry_run'"}}

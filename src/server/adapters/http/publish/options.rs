@@ -31,9 +31,12 @@ const KNOWN: [&str; 14] = [
 ];
 /// Options that an event has elsewhere, or by another name, and what to do in their place.
 const ELSEWHERE: [(&[&str], &str); 5] = [
-    (&["delay", "at"], "to delay an event, send a CloudEvent with its start time in aqstartms"),
-    (&["expires_in", "ttl"], "write timeout_ms"),
-    (&["order_key", "partitionkey"], "write key"),
+    (
+        &["delay", "at", "start_time", "run_at", "not_before"],
+        "to delay an event, send a CloudEvent with its start time in aqstartms",
+    ),
+    (&["expires_in", "expires_at", "stop_time", "event_timeout", "ttl"], "write timeout_ms"),
+    (&["order_key", "ordering_key", "partitionkey"], "write key"),
     (&["expected_version"], "write expect"),
     (&["dry_run"], "a publish has no dry run"),
 ];
@@ -152,7 +155,7 @@ fn advice_for_mistake(parameter: &Parameter, is_webhook: bool) -> Option<String>
     if parameter.is_mistake(&KNOWN) {
         return Some(format!("the route takes {}", KNOWN.join(", ")));
     }
-    if !is_webhook && parameter.is_mistake(&["id", "idempotency_key"]) {
+    if !is_webhook && parameter.is_mistake(&["id", "dedup_id", "idempotency_key"]) {
         return Some("give an event's id in the header Idempotency-Key".into());
     }
     let meant = ELSEWHERE.iter().find(|(names, _)| parameter.is_mistake(names));
