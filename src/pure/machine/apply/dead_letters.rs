@@ -157,6 +157,8 @@ impl Machine {
             work.full = Some(refusal.clone());
             refusal
         })?;
+        let proxies = if only.is_some() { 1 } else { origin.proxies.len() };
+        origin.dedup.follow_replay(letter.channel, (letter.seq, first), proxies);
         work.replayed.entry((letter.channel, only)).or_default().insert(first);
         Ok(DeadLetterEffect::Replayed { channel: letter.channel, first })
     }

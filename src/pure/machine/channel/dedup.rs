@@ -2,6 +2,7 @@
 //! new events.
 
 pub(super) mod index;
+mod notes;
 mod queue;
 mod takers;
 #[cfg(test)]
@@ -10,6 +11,8 @@ mod tests;
 use serde::{Deserialize, Serialize};
 
 use self::index::Index;
+pub(in crate::machine) use self::notes::Note;
+use self::notes::note_term;
 pub(in crate::machine) use self::queue::Queue;
 pub(in crate::machine) use self::takers::{TakerChange, Takers};
 use crate::machine::state_hash::{self, HashKind, HashSum};
@@ -79,6 +82,9 @@ pub struct Dedup {
     /// The takers of the events that have contents. Serialized in a separate snapshot section.
     #[serde(skip)]
     pub(in crate::machine) takers: Queue<Takers>,
+    /// In the order of their events. Serialized with the takers.
+    #[serde(skip)]
+    pub(in crate::machine) notes: Queue<(Seq, Note)>,
     #[serde(skip)]
     pub(super) index: Index,
     #[serde(skip)]
@@ -112,12 +118,31 @@ impl Dedup {
         self.seen.len().saturating_sub(self.contents.len())
     }
 
-    /// Lets the keys of these events be used again.
+    /// The takers of an event, if its key is remembered and has a count.
+    fn takers_of(&self, seq: Seq) -> Option<Takers> {
+        let position = self.position_of(seq);
+        self.seen.get(position).filter(|seen| seen.seq == seq)?;
+        self.takers.get(position.checked_sub(self.without_content())?).copied()
+    }
+
+    /// Whether no proxy has run an event or has it now, and it was lost or has expired. An event that `is_unclaimed`
+    /// is not lost, because it waits for another proxy.
+    pub(super) fn is_undone(&self, seq: Seq, is_unclaimed: bool, now: Timestamp) -> bool {
+        self.takers_of(seq).is_some_and(|takers| {
+            (takers.is_undone() && !is_unclaimed)
+                || (takers.is_empty()
+                    && matches!(self.note_of(seq), Some(Note::StopsAt(stop)) if stop <= now))
+        })
+    }
+
+    /// Lets the keys of these events, or of those that they replay, be used again.
     pub(super) fn free(&mut self, channel: ChannelId, events: SeqRange) {
-        for position in
-            self.position_of(events.first)..self.position_of(events.last.saturating_add(1))
-        {
-            self.free_at(channel, position);
+        for events in self.originals(events).into_iter().chain([events]) {
+            for position in
+                self.position_of(events.first)..self.position_of(events.last.saturating_add(1))
+            {
+                self.free_at(channel, position);
+            }
         }
     }
 
@@ -128,15 +153,20 @@ impl Dedup {
         self.sum.add(seen_term(channel, seen));
     }
 
-    /// Counts a change of one proxy for these events, and frees the keys of those that stay undone. Events from
-    /// `unclaimed_from` on keep theirs, because they wait for another proxy.
+    /// Counts a change of one proxy for these events, or for those that they replay. The keys of events that stay
+    /// undone are kept, because a proxy may get those back.
     pub(super) fn change_takers(
         &mut self,
         channel: ChannelId,
         events: SeqRange,
         change: TakerChange,
-        unclaimed_from: Seq,
     ) {
+        for events in self.originals(events).into_iter().chain([events]) {
+            self.change_own_takers(channel, events, change);
+        }
+    }
+
+    fn change_own_takers(&mut self, channel: ChannelId, events: SeqRange, change: TakerChange) {
         let uncounted = self.without_content();
         let mut position = self.position_of(events.first).max(uncounted);
         while let Some(seq) = self.seen.get(position).map(|seen| seen.seq)
@@ -146,16 +176,13 @@ impl Dedup {
             let (before, after) = (*takers, takers.after(change));
             *takers = after;
             self.sum.add(takers_term(channel, seq, after.weight().wrapping_sub(before.weight())));
-            if after.is_undone() && seq < unclaimed_from {
-                self.free_at(channel, position);
-            }
             position += 1;
         }
     }
 
-    /// Whether a snapshot must hold the takers.
+    /// Whether a snapshot must hold the takers and the notes.
     pub(in crate::machine) fn has_unusual_takers(&self) -> bool {
-        self.takers.iter().any(|takers| *takers != Takers::ONE)
+        self.notes.front().is_some() || self.takers.iter().any(|takers| *takers != Takers::ONE)
     }
 
     /// Records an accepted key, and forgets expired and excess ones.
@@ -229,6 +256,7 @@ impl Dedup {
                 self.forgotten_early += u64::from(retention.covers(&gone, now));
             }
         }
+        self.forget_notes(channel);
     }
 
     pub(super) fn usage(&self) -> DedupUsage {
@@ -259,6 +287,7 @@ impl Dedup {
             .map(|seen| seen_term(channel, seen))
             .chain(contents)
             .chain(takers)
+            .chain(self.notes.iter().map(|(seq, note)| note_term(channel, *seq, *note)))
             .collect();
     }
 
@@ -267,6 +296,9 @@ impl Dedup {
         self.seen.len() <= limits::DEDUP_KEYS_CEILING
             && self.contents.len() <= self.seen.len()
             && [0, self.contents.len()].contains(&self.takers.len())
+            && self.notes.len() <= limits::DEDUP_KEYS_CEILING
+            && self.notes.back().is_none_or(|(last, _)| *last < next_seq)
+            && self.notes.iter().is_sorted_by(|one, next| one.0 < next.0)
             && self.seen.back().is_none_or(|last| last.seq < next_seq)
             && self.seen.iter().is_sorted_by(|one, next| one.seq < next.seq)
     }

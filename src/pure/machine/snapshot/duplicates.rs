@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::SnapshotError;
-use crate::machine::channel::dedup::{Queue, Takers};
+use crate::machine::channel::dedup::{Note, Queue, Takers};
 use crate::machine::{Channel, Machine};
 use crate::types::unstable::ContentHash;
 use crate::types::{ChannelId, Seq, SeqRange};
@@ -14,9 +14,11 @@ use crate::types::{ChannelId, Seq, SeqRange};
 #[derive(Serialize, Deserialize)]
 pub(super) struct DuplicateSection(Vec<(ChannelId, Queue<ContentHash>, Vec<Seq>)>);
 
-/// The takers of the ids, for each channel in which any id has other takers than [`Takers::ONE`].
+type Notes = Queue<(Seq, Note)>;
+
+/// The takers and notes of the ids, for each channel that has notes, or other takers than [`Takers::ONE`].
 #[derive(Serialize, Deserialize)]
-pub(super) struct TakerSection(Vec<(ChannelId, Queue<Takers>)>);
+pub(super) struct TakerSection(Vec<(ChannelId, Queue<Takers>, Notes)>);
 
 impl TakerSection {
     pub fn is_needed(machine: &Machine) -> bool {
@@ -25,14 +27,17 @@ impl TakerSection {
 
     pub fn of(machine: &Machine) -> TakerSection {
         let channels = machine.channels().filter(|channel| channel.dedup.has_unusual_takers());
-        TakerSection(channels.map(|channel| (channel.id(), channel.dedup.takers.clone())).collect())
+        let part = |channel: &Channel| {
+            (channel.id(), channel.dedup.takers.clone(), channel.dedup.notes.clone())
+        };
+        TakerSection(channels.map(part).collect())
     }
 
     /// Parts without a channel are dropped, which the hash check then detects.
     pub fn restore(self, machine: &mut Machine) -> Result<(), SnapshotError> {
-        for (id, takers) in self.0 {
+        for (id, takers, notes) in self.0 {
             let Some(channel) = machine.channels.get_mut(&id).map(Arc::make_mut) else { continue };
-            channel.dedup.takers = takers;
+            (channel.dedup.takers, channel.dedup.notes) = (takers, notes);
             check_ids(channel)?;
         }
         Ok(())

@@ -3,11 +3,11 @@
 use super::filters::{PROXY, World};
 use super::subjects::{
     CHANNEL, KEEP_FIRST, KEEP_LATEST, REPLACE, channel, event, next_publish, publish, settle_upto,
-    world_with,
+    sweep_at, world_with,
 };
 use crate::machine::{
-    CancelledJobs, Channel, Command, Machine, Reply, Settle, SettlePart, SubjectKey, Transact,
-    TransactionId, TransactionResult,
+    CancelledJobs, Channel, Command, Machine, ReplayTo, Reply, Settle, SettlePart, SubjectKey,
+    Transact, TransactionId, TransactionResult,
 };
 use crate::types::{
     Cause, DedupKey, Event, Name, Outcome, ProxyId, Qos, QosKey, Seq, Start, Subscription,
@@ -139,7 +139,11 @@ fn each_end_without_a_run_frees_the_id_from_level_19_on() {
 type End = fn(&mut World, ProxyId);
 
 fn settle_at(world: &mut World, proxy: ProxyId, outcome: Outcome) {
-    let sequences = [1_u64].into_iter().collect();
+    settle_event(world, proxy, 1, outcome);
+}
+
+fn settle_event(world: &mut World, proxy: ProxyId, seq: Seq, outcome: Outcome) {
+    let sequences = [seq].into_iter().collect();
     let parts = vec![SettlePart { outcome, sequences, reason: String::new() }];
     let revision = world.machine.proxy(proxy).unwrap().revision();
     world.apply(Command::Settle(Settle { proxy, revision, fencing: 0, parts })).unwrap();
@@ -247,6 +251,95 @@ fn an_event_that_waits_for_the_first_proxy_keeps_its_id_until_that_loses_it() {
     assert_eq!(place(&mut world, with_id(1, "job")), Ok((1, true)));
     settle_at(&mut world, first, Outcome::Expired);
     assert_eq!(place(&mut world, with_id(1, "job")), Ok((2, false)));
+}
+
+#[test]
+fn a_freed_id_is_taken_again_when_a_proxy_gets_its_event_back() {
+    let returns: [fn(&mut World) -> ProxyId; 2] =
+        [|world| seek(world, PROXY, Start::All), |world| add_proxy(world, "later", Start::All)];
+    for get_back in returns {
+        let mut world = at_level_19(&[]);
+        publish(&mut world, &[with_id(1, "job")]);
+        settle_upto(&mut world, 1);
+        world.machine = Machine::decode(&world.machine.encode()).unwrap();
+        let proxy = get_back(&mut world);
+        assert_eq!(place(&mut world, with_id(1, "job")), Ok((1, true)));
+        settle_at(&mut world, proxy, Outcome::Discarded);
+        assert_eq!(place(&mut world, with_id(1, "job")), Ok((2, false)));
+    }
+}
+
+/// Gives up an event at the first proxy, and replays its dead letter. The id must stay taken.
+fn fail_and_replay(world: &mut World, seq: Seq, to: ReplayTo) {
+    settle_event(world, PROXY, seq, Outcome::DeadLettered);
+    let (channel, last) = (letters(world).id(), letters(world).next_seq() - 1);
+    let sequences = [last].into_iter().collect();
+    world.apply(Command::ReplayLettersWithIds { channel, sequences, to }).unwrap();
+    assert_eq!(place(world, with_id(1, "job")), Ok((1, true)));
+}
+
+#[test]
+fn the_end_of_a_replay_decides_about_the_id_of_its_original() {
+    let ends: [fn(&mut World); 5] = [
+        |world| settle_event(world, PROXY, 3, Outcome::Acked),
+        |world| settle_event(world, PROXY, 3, Outcome::Skipped),
+        |world| settle_event(world, PROXY, 3, Outcome::Expired),
+        |world| settle_upto(world, 3),
+        |world| {
+            settle_event(world, PROXY, 3, Outcome::DeadLettered);
+            let (channel, sequences) = (letters(world).id(), [3_u64].into_iter().collect());
+            world.apply(Command::DropLetters { channel, sequences }).unwrap();
+        },
+    ];
+    for (i, end) in ends.into_iter().enumerate() {
+        let mut world = at_level_19(&[]);
+        publish(&mut world, &[with_id(1, "job")]);
+        fail_and_replay(&mut world, 1, ReplayTo::Proxy);
+        fail_and_replay(&mut world, 2, ReplayTo::Proxy);
+        end(&mut world);
+        let again = if i == 0 { (1, true) } else { (4, false) };
+        assert_eq!(place(&mut world, with_id(1, "job")), Ok(again), "{i}");
+    }
+}
+
+#[test]
+fn a_replay_to_all_proxies_keeps_the_id_until_each_has_lost_it() {
+    let mut world = at_level_19(&[]);
+    publish(&mut world, &[with_id(1, "job")]);
+    let other = add_proxy(&mut world, "other", Start::New);
+    fail_and_replay(&mut world, 1, ReplayTo::All);
+    settle_event(&mut world, PROXY, 2, Outcome::Expired);
+    assert_eq!(place(&mut world, with_id(1, "job")), Ok((1, true)));
+    settle_event(&mut world, other, 2, Outcome::Expired);
+    assert_eq!(place(&mut world, with_id(1, "job")), Ok((3, false)));
+}
+
+#[test]
+fn an_event_that_expires_before_a_first_proxy_has_run_it_frees_its_id() {
+    let job = || Event { timeout_ms: 300, ..with_id(1, "job") };
+    for (has_run, again) in [(false, (2, false)), (true, (1, true))] {
+        let mut world = at_level_19(&[]);
+        world.apply(Command::DeleteProxy { proxy: PROXY }).unwrap();
+        publish(&mut world, &[job()]);
+        assert_eq!(place(&mut world, job()), Ok((1, true)));
+        if has_run {
+            let first = add_proxy(&mut world, "first", Start::UNSET);
+            settle_at(&mut world, first, Outcome::Acked);
+        }
+        sweep_at(&mut world, 1000);
+        assert_eq!(place(&mut world, job()), Ok(again));
+        sweep_at(&mut world, 200_000);
+        assert_eq!(channel(&world).dedup.notes.len(), 0);
+    }
+}
+
+#[test]
+fn an_event_that_the_first_proxy_passes_over_keeps_its_id() {
+    let mut world = at_level_19(&[]);
+    world.apply(Command::DeleteProxy { proxy: PROXY }).unwrap();
+    publish(&mut world, &[with_id(1, "job")]);
+    add_proxy(&mut world, "first", Start::New);
+    assert_eq!(place(&mut world, with_id(1, "job")), Ok((1, true)));
 }
 
 #[test]

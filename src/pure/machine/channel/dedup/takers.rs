@@ -42,10 +42,14 @@ impl Takers {
         Takers { count, was_lost: self.was_lost || change == TakerChange::Loses }
     }
 
+    pub(super) fn is_empty(self) -> bool {
+        self.count == 0
+    }
+
     /// Whether the event is work that will stay undone. One that no proxy selects is no such work: its repeat
     /// would not run either, and readers of the history would see it twice.
     pub(super) fn is_undone(self) -> bool {
-        self.count == 0 && self.was_lost
+        self.is_empty() && self.was_lost
     }
 
     /// The factor of its term in the state hash, which is 0 for [`Takers::ONE`].

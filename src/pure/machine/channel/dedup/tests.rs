@@ -149,7 +149,7 @@ fn contents_and_freed_keys_agree_with_a_plain_list_across_reloads() {
             // Events that no proxy selects keep their keys.
             let last = rng.u64(..=seq);
             let change = if rng.bool() { TakerChange::Joins } else { TakerChange::Declines };
-            dedup.change_takers(CHANNEL, SeqRange { first: last / 2, last }, change, Seq::MAX);
+            dedup.change_takers(CHANNEL, SeqRange { first: last / 2, last }, change);
             if rng.u8(..20) == 0 {
                 dedup = reloaded(&dedup);
             }
