@@ -9,8 +9,8 @@ use crate::operations::admin::context::AdminContext;
 use crate::types::{Outcome, ProxyCondition, ProxyId};
 use crate::wire::admin::{ChannelSummary, OVERVIEW_PROXIES_MAX, Overview, TroubledProxy};
 
-/// The proxies that `principal` may see, and that have pending events, have made dead letters or have filtered by
-/// content, and all those of the `listed` channels.
+/// The proxies that `principal` may see, and that have pending events, have made dead letters or have dropped events
+/// by their filter, and all those of the `listed` channels.
 pub(super) fn candidates(
     machines: &MachinePair,
     principal: &Principal,
@@ -24,10 +24,12 @@ pub(super) fn candidates(
         let machine = machines.of(channel.id());
         let is_listed = listed.contains(channel.name());
         for proxy in machine.proxies(channel.id()) {
+            let has = |outcome| proxy.counts().get(outcome) > 0;
             if is_listed
                 || machine.pending(proxy) > 0
-                || proxy.counts().get(Outcome::DeadLettered) > 0
-                || (proxy.content_filter().is_some() && proxy.counts().get(Outcome::Filtered) > 0)
+                || has(Outcome::DeadLettered)
+                || (proxy.content_filter().is_some()
+                    && (has(Outcome::Filtered) || has(Outcome::Discarded)))
                 || proxy.has_only_filtered()
             {
                 ids.push(proxy.id());
