@@ -120,9 +120,9 @@ class Tab {
     return this.page.locator("tbody tr").filter({ has: this.page.getByText(text, { exact: true }) });
   }
 
-  /** The text of the first link in each row of a table. */
+  /** The text of the first link in each row of a table, or of its first cell if the user may follow none. */
   keys(table) {
-    const read = (rows) => rows.map((row) => row.querySelector("a").textContent);
+    const read = (rows) => rows.map((row) => (row.querySelector("a") ?? row.cells[0]).textContent);
     return this.find("table", table).locator("tbody tr").evaluateAll(read);
   }
 
