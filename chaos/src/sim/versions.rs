@@ -28,7 +28,7 @@ impl KeysAdmin for Cluster {
             while from <= version {
                 let found = replica
                     .keys()
-                    .events(channel, key, from..version + 1, usize::MAX)
+                    .history(channel, key, from..version + 1, usize::MAX)
                     .await?
                     .whole()?;
                 events.extend(found.events.iter().map(|(seq, ..)| *seq));

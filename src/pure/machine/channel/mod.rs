@@ -271,7 +271,7 @@ impl Channel {
 
     /// The sequence under which a retained replay of a dead letter was first published.
     pub fn first_seq_of_replay(&self, seq: Seq) -> Option<Seq> {
-        let slot = self.slot(seq).filter(|slot| slot.mark.again && slot.since_first() > 0)?;
+        let slot = self.slot(seq).filter(Slot::is_replay)?;
         seq.checked_sub(slot.since_first())
     }
 

@@ -137,6 +137,12 @@ impl Slot {
         self.mark.start.0
     }
 
+    /// Whether it is the copy that the replay of a dead letter has appended, and so no part of the history. An event
+    /// in a `dead_letter_channel` is not: it has `again` too, but no original in its channel.
+    pub fn is_replay(&self) -> bool {
+        self.mark.again && self.since_first() > 0
+    }
+
     /// Whether it has or had to wait for its start time.
     pub(crate) fn is_delayed(&self) -> bool {
         self.mark.start > self.accepted

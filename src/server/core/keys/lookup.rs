@@ -46,10 +46,12 @@ struct Lookup<'a> {
     key: &'a str,
     mark: Seq,
     generation: u64,
+    /// Whether it also finds the replays of the key's events.
+    finds_replays: bool,
 }
 
 impl<S: Source> Keys<S> {
-    /// The sequence of a key's last event before `end` that is retained and not erased, or 0.
+    /// The sequence of a key's last event before `end` that is retained, not erased and no replay, or 0.
     pub async fn version(&self, channel: ChannelId, key: &str, end: Seq) -> Result<Seq, Rejection> {
         self.await_index(channel).await?;
         let lookup = self.begin_lookup(channel, key);
@@ -79,7 +81,18 @@ impl<S: Source> Keys<S> {
     }
 
     /// The first events of a key in a range that is not empty; there may be none. Beyond the mark, and in a channel
-    /// without an index, it searches the records.
+    /// without an index, it searches the records. It passes over replays, so each published event appears once.
+    pub async fn history(
+        &self,
+        channel: ChannelId,
+        key: &str,
+        range: Range<Seq>,
+        max: usize,
+    ) -> Result<KeyEvents, Rejection> {
+        self.step(self.begin_lookup(channel, key), range, max).await
+    }
+
+    /// Like [`Keys::history`], but with the replays. An erasure needs them, because they share the payload.
     pub async fn events(
         &self,
         channel: ChannelId,
@@ -87,7 +100,17 @@ impl<S: Source> Keys<S> {
         range: Range<Seq>,
         max: usize,
     ) -> Result<KeyEvents, Rejection> {
-        let lookup = self.begin_lookup(channel, key);
+        let lookup = Lookup { finds_replays: true, ..self.begin_lookup(channel, key) };
+        self.step(lookup, range, max).await
+    }
+
+    async fn step(
+        &self,
+        lookup: Lookup<'_>,
+        range: Range<Seq>,
+        max: usize,
+    ) -> Result<KeyEvents, Rejection> {
+        let Lookup { channel, key, .. } = lookup;
         let (candidates, next) = if range.start < lookup.mark {
             let end = range.end.min(lookup.mark);
             let seqs = self.candidates(&lookup, range.start..end, false, STEP_EVENTS_MAX).await?;
@@ -165,7 +188,7 @@ impl<S: Source> Keys<S> {
     fn begin_lookup<'a>(&self, channel: ChannelId, key: &'a str) -> Lookup<'a> {
         let state = self.index.state.lock();
         let mark = state.marks.get(&channel).copied().unwrap_or(0);
-        Lookup { channel, key, mark, generation: state.generation }
+        Lookup { channel, key, mark, generation: state.generation, finds_replays: false }
     }
 
     /// Up to `max` sequences that the index has for the key's hash, from one end of a range below the mark.
@@ -220,7 +243,8 @@ impl<S: Source> Keys<S> {
         let page = if is_sealed { self.source.read_page(channel, first).await? } else { None };
         let records = page.as_ref();
         let (slots, taken) = self.source.read(|machine| {
-            find(machine, channel).map(|channel| slots_of(channel, records, candidates, max))
+            find(machine, channel)
+                .map(|channel| slots_of(lookup, channel, records, candidates, max))
         })?;
         let keys = Vec::from_iter(slots.iter().map(|(_, slot)| slot.key()));
         let cached: Option<Vec<_>> =
@@ -260,6 +284,7 @@ impl<S: Source> Keys<S> {
 /// The records of the first candidates that have payloads, up to a sealed one that `records` lacks. Also returns
 /// how many candidates that covers.
 fn slots_of(
+    lookup: &Lookup<'_>,
     channel: &Channel,
     records: Option<&PageRecords>,
     candidates: &[Seq],
@@ -277,7 +302,7 @@ fn slots_of(
         let Some(slot) = channel.slot(seq).or_else(|| records?.get(seq)) else {
             return (slots, taken);
         };
-        if !slot.is_erased() {
+        if !slot.is_erased() && (lookup.finds_replays || !slot.is_replay()) {
             bytes += u64::from(slot.size);
             slots.push((seq, slot));
         }

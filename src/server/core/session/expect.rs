@@ -47,6 +47,16 @@ impl Expected {
         versions.iter().map(expected).collect()
     }
 
+    /// Whether it names a replay of the key that follows the key's last event. A consumer of that replay may have
+    /// stored its sequence as the version, and has missed nothing.
+    fn is_replay_after(&self, last: Seq, machine: &Machine, channel: ChannelId) -> bool {
+        let slot = machine.channel(channel).and_then(|channel| channel.slot(self.version));
+        self.version > last
+            && slot.is_some_and(|slot| {
+                slot.is_replay() && !slot.is_erased() && slot.order_key == OrderKey::of(&self.key)
+            })
+    }
+
     /// The client tells it from other refusals by its code, and finds the version in `expected`.
     fn conflict(&self, found: Seq) -> TransactionRefused {
         let message = format!("the key has version {found}, and {} was expected", self.version);
@@ -123,17 +133,21 @@ async fn look_up(
         Expectation { channel, key: OrderKey::of(&one.key), version: one.version, since, erased }
     };
     // In one read, so that a first attempt is either known as a repeat, or lies beyond `since`.
-    let expectations: Vec<_> = cluster.read(|machine| {
+    let mut expectations: Vec<_> = cluster.read(|machine| {
         let open = if machine.is_repeat(transact) { &[] } else { expected };
         open.iter().map(|one| begin(machine, one)).collect()
     });
-    for (one, Expectation { channel, since, .. }) in expected.iter().zip(&expectations) {
+    for (one, Expectation { channel, since, version, .. }) in expected.iter().zip(&mut expectations)
+    {
         let refused = |why| TransactionRefused::of_event(one.index, why);
         let found = cluster.key_version(*channel, &one.key, *since).await.map_err(refused)?;
         cluster.read(|machine| check_history(machine, *channel)).map_err(refused)?;
-        if found != one.version {
+        if found != one.version
+            && !cluster.read(|machine| one.is_replay_after(found, machine, *channel))
+        {
             return Err(one.conflict(found));
         }
+        *version = found;
     }
     Ok(expectations)
 }

@@ -41,7 +41,7 @@ impl AdminContext {
         {
             let left = max - page.events.len();
             let found =
-                replica.keys().events(id, &query.key, from..version + 1, left).await?.whole()?;
+                replica.keys().history(id, &query.key, from..version + 1, left).await?.whole()?;
             from = found.next;
             bytes += found.events.iter().map(|(.., payload)| payload.event.len()).sum::<usize>();
             replica.read(|machine| {
