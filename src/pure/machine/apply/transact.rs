@@ -59,13 +59,7 @@ impl Machine {
         if let Some(answer) = self.repeat_of(&transact.id) {
             return answer;
         }
-        let mut sources = Vec::new();
-        for (i, &(proxy, seq, fencing)) in transact.acks.iter().enumerate() {
-            sources.push(
-                self.check_ack(proxy, seq, fencing)
-                    .map_err(|why| TransactionRefused::of_ack(i, why))?,
-            );
-        }
+        let sources = self.check_acks(transact)?;
         let destinations = self.destinations(transact, &sources)?;
         self.check_events(transact)?;
         self.check_transaction_bytes(transact, &sources)?;
@@ -86,6 +80,14 @@ impl Machine {
         })?;
         self.transaction_ids.remember(&transact.id, &accepted, self.stamp);
         Ok(TransactionCommitted { accepted, repeated: false })
+    }
+
+    /// Checks that a transaction's events to acknowledge are pending. Returns their channels.
+    pub fn check_acks(&self, transact: &Transact) -> Result<Vec<ChannelId>, TransactionRefused> {
+        let checked = transact.acks.iter().enumerate().map(|(i, &(proxy, seq, fencing))| {
+            self.check_ack(proxy, seq, fencing).map_err(|why| TransactionRefused::of_ack(i, why))
+        });
+        checked.collect()
     }
 
     /// Checks that the event is pending, whoever has its lease. Returns its channel.

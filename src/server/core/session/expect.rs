@@ -145,6 +145,8 @@ async fn look_up(
         if found != one.version
             && !cluster.read(|machine| one.is_replay_after(found, machine, *channel))
         {
+            // A finished job may have raised the version itself, and must not count as failed.
+            cluster.read(|machine| machine.check_acks(transact))?;
             return Err(one.conflict(found));
         }
         *version = found;
