@@ -77,6 +77,7 @@ mod removal;
 mod renewal;
 mod rescue;
 mod rust_worker;
+mod sagas;
 mod sealed;
 mod slots;
 mod sqs;

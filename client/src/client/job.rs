@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::trace::Propagation;
 use super::worker::Progress;
 use super::{Delivery, Transaction, job_data};
-use crate::types::{Code, Event, Name, Rejection};
+use crate::types::{Code, Event, Name, Rejection, Seq};
 use crate::wire::{Nack, Transact};
 
 /// One attempt at an event.
@@ -126,6 +126,25 @@ impl Job {
     /// # Errors
     /// `bad_request` if the event is invalid, the job has too many, or its handler has ended.
     pub fn publish(&self, channel: Name, event: &Event) -> Result<(), Rejection> {
+        self.add(channel, event, None)
+    }
+
+    /// Like [`Job::publish`], if the event's key has this version when the job is acknowledged. Otherwise the
+    /// attempt fails and publishes nothing. The job then runs again after a short pause, so read the version in
+    /// the handler. The channel needs `index_keys=true`.
+    ///
+    /// # Errors
+    /// Those of [`Job::publish`]. A conflict shows only after the handler has returned.
+    pub fn publish_expecting(
+        &self,
+        channel: Name,
+        event: &Event,
+        version: Seq,
+    ) -> Result<(), Rejection> {
+        self.add(channel, event, Some(version))
+    }
+
+    fn add(&self, channel: Name, event: &Event, version: Option<Seq>) -> Result<(), Rejection> {
         let mut event = Cow::Borrowed(event);
         if let Some(trace) = &self.trace {
             trace.add_to(event.to_mut());
@@ -138,7 +157,10 @@ impl Job {
                 .hint("publish before the handler returns")
         })?;
         Transact::check_counts(1, transaction.events.len() + 1)?;
-        transaction.publish(channel, event);
+        match version {
+            Some(version) => transaction.publish_expecting(channel, event, version),
+            None => transaction.publish(channel, event),
+        };
         Ok(())
     }
 }
@@ -150,7 +172,7 @@ pub struct JobError(pub(super) Reaction);
 #[derive(Debug)]
 pub(super) enum Reaction {
     BackOff(Box<dyn Error + Send + Sync>),
-    Retry(Duration),
+    Retry { delay: Duration, reason: String },
     Snooze(Duration),
     GiveUp(String),
 }
@@ -159,7 +181,9 @@ impl JobError {
     /// Has the event come again after `delay`. This counts as a failed attempt. A delay of more than seven days
     /// gives the job up, because it would otherwise run too early.
     pub fn retry(delay: Duration) -> JobError {
-        Nack::checked_ms(delay).map_or_else(JobError::give_up, |_| JobError(Reaction::Retry(delay)))
+        let reason = format!("the handler asked for a retry in {delay:?}");
+        Nack::checked_ms(delay)
+            .map_or_else(JobError::give_up, |_| JobError(Reaction::Retry { delay, reason }))
     }
 
     /// Has the event come again after `delay` without a failed attempt, as when another service asks for

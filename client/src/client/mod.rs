@@ -60,6 +60,8 @@ pub mod admin;
 mod client;
 mod conversation;
 mod driver;
+#[cfg(feature = "admin")]
+mod erase;
 #[cfg(test)]
 mod fake;
 mod fallback;
@@ -95,6 +97,8 @@ mod worker;
 pub use admin::{AdminClient, AdminError, AdminOptions};
 pub use client::Client;
 pub use conversation::{Settlements, Verdict};
+#[cfg(feature = "admin")]
+pub use erase::EraseOptions;
 pub use job::{Interruption, Job, JobError};
 use members::KnownMembers;
 pub use options::{Backoff, LaneChoice, Options, PublishOptions, SubscribeOptions};
@@ -112,7 +116,7 @@ pub use worker::{Handlers, Worker};
 
 #[cfg(feature = "admin")]
 #[doc(inline)]
-pub use crate::wire::admin::{JobPhase, JobRef, JobStage, JobStatus};
+pub use crate::wire::admin::{Erased, Erasure, JobPhase, JobRef, JobStage, JobStatus};
 
 /// An event delivered to a consumer.
 pub use crate::wire::Delivery;

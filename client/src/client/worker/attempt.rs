@@ -81,7 +81,8 @@ impl Attempts {
             (Ok(None), _) if published.events.is_empty() => Ok(()),
             (Ok(value), Some(token)) => {
                 let (client, patience) = (&self.client, self.patience);
-                let finished = Finished { client, interrupts, patience, token, published };
+                let finished =
+                    Finished { client, interrupts, patience, token, delivery: attempt, published };
                 match finished.commit(results.as_ref().zip(value)).await.err()? {
                     Uncommitted::Refused(error) => Err(error),
                     given_back => {
@@ -109,8 +110,9 @@ impl Attempts {
         }
         let ending = ending?;
         let failure = match &ending {
-            Ending::GiveUp { reason } | Ending::BackOff { reason } => Some(reason.as_str()),
-            Ending::Retry(_) => Some("the handler asked for a retry"),
+            Ending::GiveUp { reason }
+            | Ending::BackOff { reason }
+            | Ending::Retry { reason, .. } => Some(reason.as_str()),
             _ => None,
         };
         if let Some((results, reason)) = results.zip(failure) {

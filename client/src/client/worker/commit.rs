@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep};
 use super::interrupts::Interrupts;
 use super::results::JobResults;
 use super::rules;
+use crate::client::job::Reaction;
 use crate::client::transaction::commit;
 use crate::client::{Client, Committed, DeliveryToken, JobError, Transaction, TransactionError};
 use crate::types::{Cause, Code, Event, EventBytes, Rejection, TransactionItem, limits};
@@ -31,6 +32,8 @@ pub struct Finished<'a> {
     /// How long a stop waits for the cluster's answer.
     pub patience: Duration,
     pub token: DeliveryToken,
+    /// The number of this delivery of the job.
+    pub delivery: u32,
     pub published: Transaction,
 }
 
@@ -108,6 +111,8 @@ impl Finished<'_> {
             ) {
                 tracing::warn!(seq, %error, "a job is no longer this worker's, so it publishes nothing");
                 return Ok(());
+            } else if error.conflict.is_some() {
+                return Err(Uncommitted::Refused(self.after_conflict(&error)));
             } else if code.retryable() && !self.client.is_closed() {
                 if !rules::repeats_settlement(self.interrupts.stopping_since(began), self.patience)
                 {
@@ -136,6 +141,15 @@ impl Finished<'_> {
                 return Err(Uncommitted::Refused(error.into()));
             }
         }
+    }
+
+    /// A lost race is no error of the program, and its next attempt need not wait for anything to recover.
+    fn after_conflict(&self, error: &TransactionError) -> JobError {
+        let at = error.at.map(|item| format!("{item}: ")).unwrap_or_default();
+        let reason = format!("version conflict: {at}{}", error.rejection.message);
+        tracing::info!(seq = self.token.seq, reason, "a job has published nothing");
+        let delay = rules::pause_after_conflict(self.delivery, fastrand::f64());
+        JobError(Reaction::Retry { delay, reason })
     }
 
     /// Repeats a transaction under one id until the cluster answers. `None` if a stop has timed out.

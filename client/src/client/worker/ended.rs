@@ -9,7 +9,7 @@ use crate::types::Seq;
 pub enum Ending {
     Ack,
     Release,
-    Retry(Duration),
+    Retry { delay: Duration, reason: String },
     Snooze(Duration),
     GiveUp { reason: String },
     BackOff { reason: String },
@@ -47,11 +47,10 @@ impl Drop for Ended {
         match &self.ending {
             Ending::Ack => conversation.settle(key, &[seq], Verdict::Ack),
             Ending::Release => conversation.release_pulled(key, &[seq]),
-            Ending::Retry(delay) => {
+            Ending::Retry { delay, reason } => {
                 let delay_ms = (delay.as_millis() as u64).max(1);
-                let reason = format!("the handler asked for a retry in {delay:?}");
                 conversation.settle(key, &[seq], Verdict::Nack { delay_ms });
-                conversation.add_reason(key, seq, &reason);
+                conversation.add_reason(key, seq, reason);
             }
             Ending::Snooze(delay) => conversation.snooze(key, seq, delay.as_millis() as u64),
             Ending::GiveUp { reason } => {

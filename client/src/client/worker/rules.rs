@@ -32,6 +32,9 @@ const INTERRUPTION_GRACE: Duration = Duration::from_secs(3);
 /// A job of an unknown type waits ten minutes for a worker of a newer version of the program.
 const UNKNOWN_TYPE_SNOOZE: Duration = Duration::from_secs(10);
 const UNKNOWN_TYPE_DELIVERIES: u32 = 60;
+/// The limits of the pauses after a job's first conflict of versions, and after any.
+const CONFLICT_PAUSE: Duration = Duration::from_millis(50);
+const CONFLICT_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A suspect that has been fetched and has not started.
 #[derive(Debug, Clone, Copy)]
@@ -98,6 +101,13 @@ pub fn snooze_of_unknown_type(delivery: u32) -> Option<Duration> {
     (delivery <= UNKNOWN_TYPE_DELIVERIES).then_some(UNKNOWN_TYPE_SNOOZE)
 }
 
+/// The pause of a job whose expected version was out of date. `chance` is a random number from 0 to 1, which
+/// keeps the losers of one race from meeting again.
+pub fn pause_after_conflict(delivery: u32, chance: f64) -> Duration {
+    let doubled = CONFLICT_PAUSE.saturating_mul(2u32.saturating_pow(delivery.saturating_sub(1)));
+    doubled.min(CONFLICT_PAUSE_MAX).mul_f64((1.0 + chance) / 2.0)
+}
+
 /// A worker's limits of time. [`Duration::MAX`] is no limit.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
@@ -139,7 +149,7 @@ impl Limits {
             }
             (Some(Interruption::Stop), _) => Ending::Release,
             (None, Ok(())) => Ending::Ack,
-            (None, Err(Reaction::Retry(delay))) => Ending::Retry(delay),
+            (None, Err(Reaction::Retry { delay, reason })) => Ending::Retry { delay, reason },
             (None, Err(Reaction::Snooze(delay))) => Ending::Snooze(delay),
             (None, Err(Reaction::GiveUp(reason))) => Ending::GiveUp { reason },
             (None, Err(Reaction::BackOff(error))) => back_off(with_causes(&*error)),

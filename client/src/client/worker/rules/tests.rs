@@ -105,7 +105,7 @@ fn endings_follow_the_shared_cases() {
         let verdict = verdict.map(|ending| match ending {
             Ending::Ack => "ack",
             Ending::Release => "release",
-            Ending::Retry(_) => "retry",
+            Ending::Retry { .. } => "retry",
             Ending::Snooze(_) => "snooze",
             Ending::GiveUp { .. } => "give_up",
             Ending::BackOff { .. } => "back_off",
@@ -132,6 +132,15 @@ fn unknown_types_follow_the_shared_cases() {
     for case in cases("unknown_types") {
         let delivery = case["delivery"].as_u64().unwrap() as u32;
         assert_eq!(snooze_of_unknown_type(delivery), seconds(&case["snooze"]), "{case}");
+    }
+}
+
+#[test]
+fn conflicts_follow_the_shared_cases() {
+    for case in cases("conflicts") {
+        let delivery = case["delivery"].as_u64().unwrap() as u32;
+        let pause = pause_after_conflict(delivery, case["chance"].as_f64().unwrap());
+        assert_eq!(Some(pause), seconds(&case["pause"]), "{case}");
     }
 }
 
