@@ -67,6 +67,7 @@ pub(crate) fn slot_view(slot: Slot) -> SlotView {
         order_key: slot.order_key,
         waiting: slot.waiting,
         again: slot.mark.again,
+        is_replay: slot.is_replay(),
     }
 }
 

@@ -399,6 +399,12 @@ bugs! {
     RepeatConflicts, "repeat-conflicts", Simulation,
         "An expectation that does not hold is a conflict, whoever has changed the key.",
         "a refused event is never delivered";
+    KeyListsReplays, "key-lists-replays", Simulation,
+        "Every retained event with a key belongs to that key's history, also the replay of a dead letter.",
+        "a key's history has each publish once";
+    NewProxyGetsReplays, "new-proxy-gets-replays", Test("machine::tests::replays::a_new_proxy_gets_an_event_once_after_two_replays"),
+        "A new proxy waits for every retained event from its start on, also for the replays of dead letters.",
+        "a new proxy gets each publish once";
 
     // Pages.
     SealedIsGone, "sealed-is-gone", Test("machine::tests::pages::a_new_proxy_gets_the_sealed_history"),

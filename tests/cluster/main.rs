@@ -75,6 +75,7 @@ mod records;
 mod reference;
 mod removal;
 mod renewal;
+mod replays;
 mod rescue;
 mod rust_worker;
 mod sagas;

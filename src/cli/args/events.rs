@@ -87,7 +87,8 @@ pub struct EventsLs {
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     pub max: u64,
     /// Print all events from --from on, delayed ones too, as the CloudEvents that `pub --rescued`
-    /// takes. Those with a subject also get the time at which they were accepted.
+    /// takes. Those with a subject also get the time at which they were accepted. Replays of dead
+    /// letters are left out, unless they are pending for --proxy.
     #[arg(long, conflicts_with_all = ["max", "raw"])]
     pub for_rescue: bool,
     #[command(flatten)]

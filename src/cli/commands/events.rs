@@ -32,7 +32,9 @@ async fn list(common: &Common, flags: &EventsLs) -> Result<(), Failure> {
     let EventsLs { channel, max, .. } = flags;
     let mut query = query(&flags.selection, flags.from)?;
     if flags.for_rescue {
-        return super::rescue::save(channel, Pages::new(common, channel, query)?).await;
+        let are_pending = query.proxy.is_some();
+        return super::rescue::save(channel, Pages::new(common, channel, query)?, are_pending)
+            .await;
     }
     query.max = Some(*max);
     let printer = Printer { common, flags: &flags.format, channel, single: *max == 1 };
@@ -127,7 +129,8 @@ impl Printer<'_> {
         };
         let mut bytes = Vec::new();
         for event in page.events {
-            bytes.extend(format.render(self.channel, &event.into_delivery(), None)?);
+            let replay_of = event.replay_of;
+            bytes.extend(format.render(self.channel, &event.into_delivery(), None, replay_of)?);
         }
         let mut stdout = std::io::stdout();
         Ok(output::is_still_read(stdout.write_all(&bytes).and_then(|()| stdout.flush()))?)

@@ -32,14 +32,19 @@ fn first_accepted(event: &Event) -> Option<u64> {
     })
 }
 
-/// Prints the events of all pages as CloudEvents, for `pub --rescued`.
-pub async fn save(channel: &Name, mut pages: Pages) -> Result<(), Failure> {
-    let mut saved = 0;
+/// Prints the events of all pages as CloudEvents, for `pub --rescued`. The replays of dead letters would be
+/// published as second events, so they are left out, unless the events `are_pending` for a proxy.
+pub async fn save(channel: &Name, mut pages: Pages, are_pending: bool) -> Result<(), Failure> {
+    let (mut saved, mut replays) = (0, 0);
     while let Some(page) = pages.next().await? {
         let origin =
             Origin::restored(page.cluster_id, channel, page.channel_id, &page.predecessors);
         let mut lines = String::new();
         for retained in &page.events {
+            if retained.replay_of.is_some() && !are_pending {
+                replays += 1;
+                continue;
+            }
             let mut event = retained.event.decode().map_err(anyhow::Error::from)?;
             if !event.header.name.is_empty() && first_accepted(&event).is_none() {
                 let accepted = Value::Text(retained.accepted_us.to_string());
@@ -58,6 +63,11 @@ pub async fn save(channel: &Name, mut pages: Pages) -> Result<(), Failure> {
         }
     }
     say(format_args!("note: saved {}", output::events(saved)));
+    if replays > 0 {
+        say(format_args!(
+            "note: replays of dead letters are left out ({replays}); --proxy saves those that are pending"
+        ));
+    }
     Ok(())
 }
 

@@ -1,8 +1,8 @@
 //! Delivery to plain subscribers.
 //!
 //! Each has a cursor over the channel's retained events. The cursor skips events that have expired
-//! or do not match its subscription. It also skips events whose start time has not come, and returns to
-//! them when it has. At a sealed page it waits for the records, unless it wants none of its types.
+//! or do not match its subscription, and the replays of dead letters. It also skips events whose start time has not
+//! come, and returns to them when it has. At a sealed page it waits for the records, unless it wants none of its types.
 
 use super::channel::index::EventIndex;
 use super::content::subscriber::SubscriberFilter;
@@ -38,6 +38,8 @@ pub(super) struct Cursor {
     pub(super) awaited: Option<Seq>,
     /// Whether its last turn has moved it.
     has_read: bool,
+    /// Whether it has skipped a replay since the last report of its position.
+    has_passed_replay: bool,
 }
 
 /// The consumer is told its position after this many skipped events. If it resumes at another
@@ -69,6 +71,7 @@ impl Cursor {
             filter,
             awaited: None,
             has_read: false,
+            has_passed_replay: false,
         }
     }
 
@@ -146,6 +149,10 @@ impl Cursor {
             given += 1;
         }
         self.has_read = given > 0;
+        // If it resumed before a replay that has left the history, it would be told of a gap.
+        if self.has_passed_replay {
+            self.report_position(consumers, out);
+        }
         if given < events_max {
             consumers.end_round(self.consumer, out);
         }
@@ -340,6 +347,10 @@ impl Cursor {
         seq: Seq,
         slot: &SlotView,
     ) -> Option<Seq> {
+        if slot.is_replay {
+            self.has_passed_replay = true;
+            return Some(seq + 1);
+        }
         if !index.interests.wants(Owner::Volatile(self.consumer), slot.kind) {
             return Some(self.after_stretch(*view, seq, slot.kind));
         }
@@ -391,7 +402,7 @@ impl Cursor {
     /// Tells the consumer its position. That stays before recent events that it has still to get: if
     /// they leave the history, only the position tells the next leader of the gap.
     pub fn report_position(&mut self, consumers: &mut Consumers, out: &mut Vec<Action>) {
-        self.known = self.next;
+        (self.known, self.has_passed_replay) = (self.next, false);
         consumers.flush(self.consumer, out);
         let recent = SeqRange { first: self.next.saturating_sub(UNREPORTED_MAX), last: self.next };
         let owed = self.early.overlap(recent).take(1).chain(self.started.overlap(recent).take(1));

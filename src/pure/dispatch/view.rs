@@ -255,6 +255,8 @@ pub struct SlotView {
     pub waiting: u32,
     /// The event is a replayed dead letter, so it may have been delivered before.
     pub again: bool,
+    /// Its original was published in this channel, so it is only for the proxies that wait for it.
+    pub is_replay: bool,
 }
 
 impl SlotView {

@@ -118,6 +118,9 @@ pub struct RetainedEvent {
     pub accepted_us: u64,
     /// The event's origin, if this is a dead-letter channel.
     pub dead_letter: Option<DeadLetter>,
+    /// The sequence of the original, if this is the replay of a dead letter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay_of: Option<Seq>,
     /// The encoded event; Base64 in JSON.
     #[serde(rename = "event_base64", serialize_with = "encode", deserialize_with = "decode")]
     pub event: EventBytes,
@@ -127,7 +130,15 @@ impl RetainedEvent {
     /// The event `seq` with this payload.
     pub fn new(seq: Seq, payload: Payload) -> RetainedEvent {
         let Payload { lane, sequence, accepted, event } = payload;
-        RetainedEvent { seq, lane, sequence, accepted_us: accepted.0, dead_letter: None, event }
+        RetainedEvent {
+            seq,
+            lane,
+            sequence,
+            accepted_us: accepted.0,
+            dead_letter: None,
+            replay_of: None,
+            event,
+        }
     }
 
     /// The event as a first delivery, for code that handles deliveries. It cannot be settled.

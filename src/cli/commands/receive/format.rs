@@ -27,16 +27,26 @@ pub enum OutputFormat {
 }
 
 impl OutputFormat {
-    /// The output for one event.
+    /// The output for one event. A listing gives `replay_of` for the replay of a dead letter.
     pub fn render(
         &self,
         channel: &Name,
         delivery: &Delivery,
         token: Option<String>,
+        replay_of: Option<types::Seq>,
     ) -> Result<Vec<u8>, Failure> {
         let mut bytes: Vec<u8> = match self {
-            OutputFormat::Text => to_text(delivery, token.as_deref()).into(),
-            OutputFormat::Json => to_json(channel, delivery, token).to_string().into(),
+            OutputFormat::Text => {
+                let mark = replay_of.map(|seq| format!("  [replay of {seq}]")).unwrap_or_default();
+                (to_text(delivery, token.as_deref()) + &mark).into()
+            }
+            OutputFormat::Json => {
+                let mut line = to_json(channel, delivery, token);
+                if let Some(seq) = replay_of {
+                    line["replay_of"] = json!(seq);
+                }
+                line.to_string().into()
+            }
             OutputFormat::CloudEvents { origin } => {
                 let source = origin.source(delivery.seq);
                 let event = delivery.event.decode().map_err(anyhow::Error::from)?;

@@ -120,7 +120,7 @@ impl Handler {
             Action::Print { stdout, form, ack, tokens } => {
                 let render = |delivery| {
                     let token = tokens.then(|| settler.token(delivery)).flatten();
-                    form.render(&self.channel, delivery, token.map(|token| token.to_string()))
+                    form.render(&self.channel, delivery, token.map(|token| token.to_string()), None)
                 };
                 let records = batch.iter().map(render).collect::<Result<_, _>>()?;
                 let (count, written) = stdout.write(records, shutdown).await;

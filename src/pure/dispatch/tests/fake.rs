@@ -69,8 +69,20 @@ impl FakeFacts {
         let key = PayloadKey { index, position: 0 };
         let (accepted, start, stop) = (Timestamp(0), Timestamp(0), Timestamp(0));
         let (kind, order_key) = (TypeId::default(), OrderKey::default());
-        let (priority, waiting, again) = (0, 0, false);
-        SlotView { key, size, accepted, priority, start, stop, kind, order_key, waiting, again }
+        let (priority, waiting, again, is_replay) = (0, 0, false, false);
+        SlotView {
+            key,
+            size,
+            accepted,
+            priority,
+            start,
+            stop,
+            kind,
+            order_key,
+            waiting,
+            again,
+            is_replay,
+        }
     }
 
     /// The number of a type `domain::type`.

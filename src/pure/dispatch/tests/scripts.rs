@@ -212,6 +212,7 @@ impl Script {
             priority: args.take_key("priority").map(str::parse).transpose()?.unwrap_or(0),
             start: moment(number(args, "start", 0)?),
             stop: moment(number(args, "stop", 0)?),
+            is_replay: number(args, "replay", 0)? > 0,
             ..FakeFacts::plain(index, size)
         };
         self.facts.events.extend(std::iter::repeat_n(event, count));

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use super::publish::limit_rejection;
 use super::settle::offered;
 use super::step::Answer;
+use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::unknown_channel;
 use crate::machine::{
-    Channel, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, ReplayTo, Reply, Slot,
+    Channel, DeadLetter, DeadLetterEffect, DeadLetterRun, Machine, Proxy, ReplayTo, Reply, Slot,
+    is_of_bridge,
 };
 use crate::types::{
     ChannelId, Code, EventType, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits,
@@ -140,10 +142,11 @@ impl Machine {
             ReplayTo::Proxy if self.proxies.contains_key(&letter.proxy) => Some(letter.proxy),
             ReplayTo::Proxy => return Err(proxy_gone(&letter)),
         };
+        let passed = if only.is_none() { self.bridges_without(&letter) } else { Vec::new() };
         let now = self.stamp;
         let origin = self.channels.get_mut(&letter.channel);
         let origin = Arc::make_mut(origin.ok_or_else(origin_gone)?);
-        if origin.proxies.is_empty() {
+        if origin.proxies.len() == passed.len() {
             return Err(no_proxy_to_replay_to(origin));
         }
         // A replay adds no bytes to a quota, but each proxy that gets it can make a dead letter of it again.
@@ -157,10 +160,28 @@ impl Machine {
             work.full = Some(refusal.clone());
             refusal
         })?;
-        let proxies = if only.is_some() { 1 } else { origin.proxies.len() };
+        let proxies = if only.is_some() { 1 } else { origin.proxies.len() - passed.len() };
         origin.dedup.follow_replay(letter.channel, (letter.seq, first), proxies);
         work.replayed.entry((letter.channel, only)).or_default().insert(first);
+        if !passed.is_empty() {
+            let replay = SeqRanges::from_iter([first]);
+            self.skip(letter.channel, &replay, Outcome::Skipped, |proxy| passed.contains(&proxy));
+        }
         Ok(DeadLetterEffect::Replayed { channel: letter.channel, first })
+    }
+
+    /// The proxies of bridges that a replay to all proxies leaves out, because the other cluster would store it as a
+    /// second event. A bridge gets its own letters, and those of a bridge that failed before it began.
+    fn bridges_without(&self, letter: &DeadLetter) -> Vec<ProxyId> {
+        if self.level.follows(OldRule::ReplaysAreHistory) {
+            return Vec::new();
+        }
+        let is_owed = |proxy: &Proxy| {
+            proxy.id() == letter.proxy
+                || (is_of_bridge(&letter.proxy_name) && letter.seq < proxy.start_seq())
+        };
+        let bridges = self.proxies(letter.channel).filter(|proxy| is_of_bridge(proxy.name()));
+        bridges.filter(|proxy| !is_owed(proxy)).map(|proxy| proxy.id()).collect()
     }
 
     /// With `only`, settles the replayed events as `skipped` for all other proxies.

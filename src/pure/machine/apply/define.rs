@@ -12,6 +12,7 @@ use crate::machine::channel::dedup::TakerChange;
 use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::{unknown_admin, unknown_channel, unknown_proxy};
 use crate::machine::{Channel, Machine, Proxy, Reply};
+use crate::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Code, Direction, Leg, Level, Name, Outcome, ProxyId, Qos, QosKey, QuotaResource,
     Rejection, Seq, SeqRange, Side, Start, Subscription, limits,
@@ -152,12 +153,13 @@ impl Machine {
         let place = (channel, request.admin.cloned().unwrap_or_else(Name::default_admin));
         let mut proxy = Proxy::new(ProxyId(self.next_id()), place, request.name.clone(), start_seq);
         (proxy.qos, proxy.types) = (request.qos.clone(), request.types.clone());
-        self.add_proxy(proxy)
+        self.add_proxy(proxy, None)
     }
 
     /// Adds a new proxy, which waits for every retained event from its floor on. Later events that
-    /// are gone already or cancelled end as `skipped`.
-    pub(super) fn add_proxy(&mut self, mut proxy: Proxy) -> Answer {
+    /// are gone already or cancelled end as `skipped`. So do the replays of dead letters, except those that the
+    /// proxy which it `replaces` has pending.
+    pub(super) fn add_proxy(&mut self, mut proxy: Proxy, replaces: Option<&Proxy>) -> Answer {
         let (id, channel, start_seq) = (proxy.id(), proxy.channel(), proxy.start_seq());
         let host = Arc::make_mut(self.channels.get_mut(&channel).ok_or_else(unknown_channel)?);
         proxy.last_active = self.stamp;
@@ -169,6 +171,9 @@ impl Machine {
             if first <= run.last {
                 proxy.settled.settle(SeqRange { first, ..run }, Outcome::Skipped);
             }
+        }
+        if !self.level.follows(OldRule::ReplaysAreHistory) {
+            skip_replays(host, &mut proxy, replaces);
         }
         // The events that the channel holds for its first proxy are no replay: they took room, and still do.
         let (held_from, last) = (host.held_from().min(host.next_seq()), host.next_seq() - 1);
@@ -280,6 +285,22 @@ impl Machine {
             start_seq: proxy.start_seq(),
             created: false,
         })
+    }
+}
+
+/// Settles the replays of dead letters that are not meant for a new proxy, so that it gets each event once.
+fn skip_replays(channel: &Channel, proxy: &mut Proxy, replaces: Option<&Proxy>) {
+    if planted(Bug::NewProxyGetsReplays) {
+        return;
+    }
+    let awaits = |proxy: &Proxy, seq: Seq| proxy.settled.unsettled(seq, seq).next().is_some();
+    for seq in channel.replays_from(proxy.floor()) {
+        let Some(original) = channel.first_seq_of_replay(seq) else { continue };
+        // Only private proxies have had such a replay, so it is all that the first proxy will get of the event.
+        let is_unclaimed = channel.is_unclaimed(seq) && original < proxy.start_seq();
+        if awaits(proxy, seq) && !is_unclaimed && !replaces.is_some_and(|old| awaits(old, seq)) {
+            proxy.settled.settle(SeqRange::one(seq), Outcome::Skipped);
+        }
     }
 }
 

@@ -66,7 +66,7 @@ impl Machine {
             self.webhooks.insert(new.id(), webhook);
         }
         // The new proxy comes first, so that events which only the old one waits for stay retained.
-        let reply = self.add_proxy(new)?;
+        let reply = self.add_proxy(new, Some(&*old))?;
         self.delete_proxy(id)?;
         Ok(reply)
     }

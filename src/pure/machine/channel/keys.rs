@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::Channel;
 use super::page::PageRecords;
 use super::slot::Slot;
+use crate::machine::old_rules::OldRule;
 use crate::types::{OrderKey, QosKey, Seq, SeqRange, limits};
 
 /// The hashes of some events' keys. Erased events, and those without a key, are left out.
@@ -66,13 +67,17 @@ impl Channel {
         Ok(KeyedEvents { events, next })
     }
 
-    /// Whether an event from `since` on has this hash, or the records in memory cannot tell quickly.
+    /// Whether an event from `since` on, other than a replay, has this hash, or the records in memory cannot tell quickly.
     pub(in crate::machine) fn may_have_key_since(&self, key: OrderKey, since: Seq) -> bool {
         let range = SeqRange { first: since, last: self.next_seq() - 1 };
+        let counts = |seq: Seq| {
+            self.slots.level.follows(OldRule::ReplaysAreHistory)
+                || self.first_seq_of_replay(seq).is_none()
+        };
         !range.is_empty()
             && (range.len() > limits::UNINDEXED_EVENTS_MAX
                 || self.sealed_from(since).next().is_some()
-                || self.slots.with_key(key, range).next().is_some())
+                || self.slots.with_key(key, range).any(counts))
     }
 }
 

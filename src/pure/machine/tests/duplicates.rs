@@ -142,21 +142,21 @@ fn settle_at(world: &mut World, proxy: ProxyId, outcome: Outcome) {
     settle_event(world, proxy, 1, outcome);
 }
 
-fn settle_event(world: &mut World, proxy: ProxyId, seq: Seq, outcome: Outcome) {
+pub fn settle_event(world: &mut World, proxy: ProxyId, seq: Seq, outcome: Outcome) {
     let sequences = [seq].into_iter().collect();
     let parts = vec![SettlePart { outcome, sequences, reason: String::new() }];
     let revision = world.machine.proxy(proxy).unwrap().revision();
     world.apply(Command::Settle(Settle { proxy, revision, fencing: 0, parts })).unwrap();
 }
 
-fn seek(world: &mut World, proxy: ProxyId, start: Start) -> ProxyId {
+pub fn seek(world: &mut World, proxy: ProxyId, start: Start) -> ProxyId {
     match world.apply(Command::Seek { proxy, start }) {
         Ok(Reply::ProxyReady { proxy, .. }) => proxy,
         other => panic!("{other:?}"),
     }
 }
 
-fn letters(world: &World) -> &Channel {
+pub fn letters(world: &World) -> &Channel {
     world.machine.channel_by_name(&Name::new("c").unwrap().dead_letter()).unwrap()
 }
 

@@ -33,6 +33,7 @@ mod random_jobs;
 mod random_users;
 mod random_webhooks;
 mod redefine;
+mod replays;
 mod restored;
 mod scattered;
 mod scripts;

@@ -204,14 +204,14 @@ fn listing(page: EventPage) -> EventListing {
     let origin =
         Origin::restored(page.cluster_id, &page.channel, page.channel_id, &page.predecessors);
     let (mut events, mut bytes, mut next) = (Vec::new(), 0, page.next);
-    for RetainedEvent { seq, dead_letter, event, accepted_us, .. } in page.events {
+    for RetainedEvent { seq, dead_letter, replay_of, event, accepted_us, .. } in page.events {
         if bytes >= ANSWER_BYTES {
             next = seq;
             break;
         }
         bytes += event.len() as u64;
         let event = CloudEvent::new(&event, seq, origin.source(seq));
-        events.push(ListedEvent { seq, dead_letter, event, accepted_us });
+        events.push(ListedEvent { seq, dead_letter, replay_of, event, accepted_us });
     }
     let lost = page.lost.iter().filter(|range| range.first < next);
     EventListing {

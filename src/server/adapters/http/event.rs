@@ -106,6 +106,9 @@ pub struct ListedEvent {
     /// Where the event comes from, in a dead-letter channel.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetter>,
+    /// The sequence of the original, if this is the replay of a dead letter. Streams and the events of a key have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replay_of: Option<u64>,
     pub event: CloudEvent,
     /// When the channel accepted the event, in microseconds since the Unix epoch.
     pub accepted_us: u64,

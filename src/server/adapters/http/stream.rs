@@ -361,7 +361,7 @@ impl Feed {
         text.message(
             None,
             self.id(),
-            &ListedEvent { seq, dead_letter, event, accepted_us: accepted.0 },
+            &ListedEvent { seq, dead_letter, replay_of: None, event, accepted_us: accepted.0 },
         );
     }
 

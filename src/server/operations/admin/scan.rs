@@ -331,6 +331,7 @@ fn as_delivered(candidate: Candidate, payload: Payload, origin: &Origin) -> Reta
     let payload = Payload { accepted: candidate.slot.accepted, event, ..payload };
     let mut retained = RetainedEvent::new(candidate.seq, payload);
     retained.dead_letter = candidate.dead_letter;
+    retained.replay_of = candidate.first_seq;
     retained
 }
 

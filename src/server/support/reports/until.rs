@@ -237,8 +237,11 @@ impl Until {
     }
 
     /// Whether the reader waits for an event: not if it has had it, if the event's start time is
-    /// still to come, or if it has expired.
+    /// still to come, or if it has expired. A plain subscriber gets no replay of a dead letter.
     fn awaits(&self, event: &RetainedEvent) -> bool {
+        if event.replay_of.is_some() && self.rest.proxy.is_none() {
+            return false;
+        }
         let (qos, now) = (event.event.qos(), now_ms());
         let age_ms = now.saturating_sub(event.accepted_us / 1000);
         let timeout_ms = if qos.timeout_ms > 0 { qos.timeout_ms.into() } else { self.timeout_ms };

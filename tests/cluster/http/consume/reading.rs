@@ -311,14 +311,17 @@ async fn a_replayed_dead_letter_is_the_same_cloud_event_for_every_consumer() {
     let http = &nodes(&cluster)[0];
     let first = http.get(&format!("{EVENTS}/1")).await.json(200)["event"].take();
     let mut stream = Stream::open(http, "from=all").await;
+    assert_eq!(stream.next().await.expect("an event").1["event"], first);
     for seq in 1..=3 {
         let pulled = http.json("POST", super::PULL, json!({"wait_ms": 20_000})).await.json(200);
         let delivery = &pulled["deliveries"][0];
         assert_eq!((&delivery["seq"], &delivery["event"]), (&json!(seq), &first));
-        assert_eq!(stream.next().await.expect("an event").1["event"], first);
         http.json("POST", super::SETTLE, json!({"give_up": [delivery["token"]]})).await.json(200);
         run(&cluster, "dead replay jobs --all").await;
     }
-    let words = ["sub", "jobs", "--from", "all", "--max", "4", "--cloud-events"];
-    assert_eq!(cluster.lines(&words).await, vec![first; 4]);
+    assert_eq!(cluster.lines(&["events", "ls", "jobs", "--cloud-events"]).await, vec![first; 4]);
+    let browsed = http.get(&format!("{EVENTS}/4")).await.json(200);
+    assert_eq!(browsed["replay_of"], 1);
+    run(&cluster, "pub jobs next").await;
+    assert_eq!(stream.next().await.expect("an event").1["seq"], 5, "a stream gets no replay");
 }

@@ -23,6 +23,11 @@ export function eventRows(events, panel, none) {
           ({ event }) => visible((event.subject ?? "").slice(0, 40)),
           "tight",
         ],
+      events.some(({ replay_of }) => replay_of) && [
+        "Replay of",
+        ({ replay_of }) => String(replay_of ?? ""),
+        "tight",
+      ],
       ["Body", ({ event }) => preview(event), "clipped mono"],
     ],
   });
