@@ -62,7 +62,7 @@ async fn only_listings_and_the_proxy_that_waits_for_a_replay_show_it() {
     assert_eq!(run(&cluster, "events ls default --for-rescue").await.len(), 1);
     assert_eq!(run(&cluster, "events ls default --for-rescue --proxy mailer").await.len(), 1);
 
-    run(&cluster, "proxy seek default mailer all --yes").await;
+    run(&cluster, "proxy seek default mailer --from all --yes").await;
     assert_eq!(Vec::from_iter(receive_all(&cluster, "default", "mailer").await), [1, 3]);
 }
 

@@ -7,6 +7,7 @@ use super::{Keys, Source};
 use crate::core::machine::{Channel, KeyedEvents, Machine, PageRecords, Slot};
 use crate::core::storage::key_index::Query;
 use crate::support::env::Runtime;
+use crate::support::planted::{Bug, planted};
 use crate::types::unstable::read_key;
 use crate::types::{Cause, ChannelId, Code, OrderKey, Payload, Rejection, Seq, advice, limits};
 
@@ -89,6 +90,9 @@ impl<S: Source> Keys<S> {
         range: Range<Seq>,
         max: usize,
     ) -> Result<KeyEvents, Rejection> {
+        if planted(Bug::KeyListsReplays) {
+            return self.events(channel, key, range, max).await;
+        }
         self.step(self.begin_lookup(channel, key), range, max).await
     }
 
