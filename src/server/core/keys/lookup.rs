@@ -9,7 +9,9 @@ use crate::core::storage::key_index::Query;
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
 use crate::types::unstable::read_key;
-use crate::types::{Cause, ChannelId, Code, OrderKey, Payload, Rejection, Seq, advice, limits};
+use crate::types::{
+    Cause, ChannelId, Code, EventBytes, OrderKey, Payload, Rejection, Seq, advice, limits,
+};
 
 /// How long a lookup waits for an index that is behind.
 const BUILD_WAIT: Duration = Duration::from_secs(2);
@@ -66,12 +68,28 @@ impl<S: Source> Keys<S> {
         }
         candidates.reverse();
         let mut max = *VERSION_CANDIDATES.start();
+        let mut passed = 0;
         loop {
             let mut rest = &candidates[..];
-            while !rest.is_empty() {
-                let found = self.read_candidates(&lookup, &mut rest, 1).await?.whole()?;
-                if let Some((seq, ..)) = found.events.first() {
-                    return Ok(*seq);
+            while let Some(&newest) = rest.first() {
+                if let Some(absence) = self.index.absences.around(channel, key, newest) {
+                    rest = &rest[rest.partition_point(|seq| *seq >= absence.start)..];
+                    below = below.min(absence.start);
+                    continue;
+                }
+                let before = rest;
+                let step = passed.clamp(1, STEP_EVENTS_MAX);
+                let mut found = self.read_candidates(&lookup, &mut rest, step).await?;
+                let version = found.events.first().map(|(seq, ..)| *seq);
+                found.unreadable.retain(|(seq, _)| Some(*seq) > version);
+                found.whole()?;
+                if let Some(version) = version {
+                    return Ok(version);
+                }
+                let taken = &before[..before.len() - rest.len()];
+                passed += taken.len();
+                if let Some(&oldest) = taken.last().filter(|_| passed >= STEP_EVENTS_MAX) {
+                    self.index.absences.add(channel, key, oldest..end);
                 }
             }
             candidates = self.candidates(&lookup, 0..below, true, max).await?;
@@ -79,6 +97,27 @@ impl<S: Source> Keys<S> {
             let Some(oldest) = candidates.last() else { return Ok(0) };
             below = *oldest;
         }
+    }
+
+    /// The first event of a key's history in a range, which may be empty.
+    pub async fn first(
+        &self,
+        channel: ChannelId,
+        key: &str,
+        mut range: Range<Seq>,
+    ) -> Result<Option<(Seq, EventBytes)>, Rejection> {
+        let mut max = 1;
+        while !range.is_empty() {
+            let mut found = self.history(channel, key, range.clone(), max).await?;
+            let first = found.events.first().map(|(seq, _, payload)| (*seq, payload.event.clone()));
+            found.unreadable.retain(|(seq, _)| first.as_ref().is_none_or(|first| *seq < first.0));
+            range.start = found.whole()?.next;
+            if first.is_some() {
+                return Ok(first);
+            }
+            max = (max * 8).min(STEP_EVENTS_MAX);
+        }
+        Ok(None)
     }
 
     /// The first events of a key in a range that is not empty; there may be none. Beyond the mark, and in a channel
@@ -115,6 +154,11 @@ impl<S: Source> Keys<S> {
         max: usize,
     ) -> Result<KeyEvents, Rejection> {
         let Lookup { channel, key, .. } = lookup;
+        if !lookup.finds_replays
+            && let Some(absence) = self.index.absences.around(channel, key, range.start)
+        {
+            return Ok(KeyEvents { next: absence.end.min(range.end), ..KeyEvents::default() });
+        }
         let (candidates, next) = if range.start < lookup.mark {
             let end = range.end.min(lookup.mark);
             let seqs = self.candidates(&lookup, range.start..end, false, STEP_EVENTS_MAX).await?;

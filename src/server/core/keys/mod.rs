@@ -8,6 +8,7 @@
 //! The index names only candidates: `lookup` checks each against its record and its event. `follow` moves the
 //! marks, which is also how an index is built. No replica consults the index while it applies a command.
 
+mod absences;
 mod follow;
 mod lookup;
 
@@ -71,6 +72,7 @@ pub(crate) struct Index {
     state: Mutex<State>,
     /// The store may have files to merge.
     written: Notify,
+    absences: absences::Absences,
 }
 
 #[derive(Default)]
@@ -112,7 +114,12 @@ impl State {
 
 impl Index {
     pub fn new(store: Arc<dyn KeyIndex>) -> Index {
-        Index { store, state: Mutex::default(), written: Notify::new() }
+        Index {
+            store,
+            state: Mutex::default(),
+            written: Notify::new(),
+            absences: Default::default(),
+        }
     }
 
     /// Gives the store up after an error in this generation: for good, unless the cause lies outside its files.
