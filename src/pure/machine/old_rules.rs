@@ -74,6 +74,8 @@ old_rules! {
     CancelledEventsKeepTheirIds until V19,
     /// With `keep_first`, an event holds its subject until every proxy has settled it.
     AnyProxyHoldsASubject until V19,
+    /// With `keep_first`, an event that expects a version is left out as a duplicate like any other.
+    SubjectsLeaveOutExpectingEvents until V19,
     /// The timeout of a channel, admin or lane counts from the acceptance of a delayed event too.
     TimeoutsIncludeTheDelay until V19,
     /// An event whose times leave no moment for delivery is accepted.

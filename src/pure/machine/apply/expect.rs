@@ -1,10 +1,11 @@
 //! The transaction that takes effect only if some keys have not changed since the leader looked them up.
 
+use crate::machine::old_rules::OldRule;
 use crate::machine::{
     Expectation, Machine, Publish, Reply, Transact, TransactionRefused, TransactionResult, events,
 };
 use crate::planted::{Bug, planted};
-use crate::types::{DedupKey, PayloadKey};
+use crate::types::{ChannelId, Code, OrderKey, PayloadKey, Rejection, Seq};
 
 crate::machine::commands! { |machine, place|
     TransactIf(transact, expectations) => {
@@ -25,20 +26,68 @@ impl Machine {
         if !all_hold && !self.is_repeat(transact) {
             return Err(TransactionRefused::stale());
         }
+        if all_hold && !self.level.follows(OldRule::SubjectsLeaveOutExpectingEvents) {
+            self.check_subjects(transact, expectations)?;
+        }
         self.transact(key, transact)
     }
 
-    /// Whether the transaction's id is known, or the ids of all its events are. It would then conflict with itself.
+    /// Whether the transaction's id is known, or all its events are. It would then conflict with itself.
     pub fn is_repeat(&self, transact: &Transact) -> bool {
         if planted(Bug::RepeatConflicts) {
             return false;
         }
         let is_known = |publish: &Publish| {
-            let channel = self.channel(publish.channel);
-            let seen = |id| channel?.seen(id, self.stamp);
-            events(publish).all(|event| DedupKey::read(&event).and_then(seen).is_some())
+            events(publish).all(|event| self.original_of(publish.channel, &event).is_some())
         };
         self.repeat_of(&transact.id).is_some() || transact.publishes.iter().all(is_known)
+    }
+
+    /// The event that this one repeats, as long as the channel remembers its id.
+    pub fn original_of(&self, channel: ChannelId, event: &[u8]) -> Option<Seq> {
+        self.channel(channel)?.check_event(event, self.time_offset(), self.stamp).ok()?
+    }
+
+    /// Checks that the events which a transaction acknowledges are still pending.
+    pub fn check_acks(&self, transact: &Transact) -> Result<(), TransactionRefused> {
+        for (i, &(proxy, seq, fencing)) in transact.acks.iter().enumerate() {
+            self.check_ack(proxy, seq, fencing)
+                .map_err(|why| TransactionRefused::of_ack(i, why))?;
+        }
+        Ok(())
+    }
+
+    /// Refuses an event of an expected key that `keep_first` would leave out. Its writer would take the sequence
+    /// of another event for the key's version, and so would every writer with the same expectation.
+    fn check_subjects(
+        &self,
+        transact: &Transact,
+        expectations: &[Expectation],
+    ) -> Result<(), TransactionRefused> {
+        for (i, publish) in transact.publishes.iter().enumerate() {
+            let id = publish.channel;
+            let Some(channel) = self.channel(id) else { continue };
+            let is_here = |proxy| self.proxy(proxy).is_some_and(|proxy| proxy.channel() == id);
+            for event in events(publish) {
+                if let Some(seq) = channel.pending_of_subject(&event, &self.proxies, self.stamp)
+                    && let key = OrderKey::read(&event)
+                    && expectations.iter().any(|one| one.channel == id && one.key == key)
+                    && !transact.acks.iter().any(|ack| ack.1 == seq && is_here(ack.0))
+                    && self.original_of(id, &event).is_none()
+                    && self.repeat_of(&transact.id).is_none()
+                {
+                    let message = format!(
+                        "event {seq} of the same subject is pending, so channel '{}' would leave this one out",
+                        channel.name()
+                    );
+                    let why = Rejection::new(Code::BadRequest, message).hint(
+                        "publish it when that event is settled, or without a subject; nothing was published",
+                    );
+                    return Err(TransactionRefused::of_event(i, why));
+                }
+            }
+        }
+        Ok(())
     }
 
     fn holds(&self, expectation: &Expectation) -> bool {

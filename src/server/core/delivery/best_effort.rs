@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
+use std::ops::Range;
 
 use futures::future::BoxFuture;
 
@@ -14,7 +15,8 @@ use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Machine, Reply};
 use crate::core::pager::{Budget, TaskEnd};
 use crate::types::{
-    ChannelId, ClusterId, LaneId, Payload, PayloadKey, ProxyId, Rejection, Seq, Tenure, Timestamp,
+    ChannelId, ClusterId, EventBytes, LaneId, Payload, PayloadKey, ProxyId, Rejection, Seq, Tenure,
+    Timestamp,
 };
 
 /// A cluster whose leader keeps the events of best-effort channels in its memory.
@@ -166,6 +168,15 @@ impl<C: Cluster> Cluster for BestEffort<C> {
 
     fn read_page(&self, channel: ChannelId, seq: Seq) -> BoxFuture<'_, TaskEnd> {
         self.cluster.read_page(channel, seq)
+    }
+
+    fn first_of_key<'a>(
+        &'a self,
+        channel: ChannelId,
+        key: &'a str,
+        range: Range<Seq>,
+    ) -> BoxFuture<'a, Result<Option<(Seq, EventBytes)>, Rejection>> {
+        self.cluster.first_of_key(channel, key, range)
     }
 
     fn key_version<'a>(

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
+use std::ops::Range;
 
 use futures::future::BoxFuture;
 
@@ -11,7 +12,7 @@ use crate::core::consensus::Prepare;
 use crate::core::machine::{Command, Machine, Reply};
 use crate::core::pager::{Budget, TaskEnd};
 use crate::types::{
-    ChannelId, ClusterId, Code, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp,
+    ChannelId, ClusterId, Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp,
 };
 
 /// Called with a command's reply, or with the reason why it was not or may not have been applied.
@@ -57,6 +58,16 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// Reads the records of the page that has this event, if it is sealed.
     fn read_page(&self, _channel: ChannelId, _seq: Seq) -> BoxFuture<'_, TaskEnd> {
         Box::pin(std::future::ready(TaskEnd::Done))
+    }
+
+    /// A key's first event in a range.
+    fn first_of_key<'a>(
+        &'a self,
+        _channel: ChannelId,
+        _key: &'a str,
+        _range: Range<Seq>,
+    ) -> BoxFuture<'a, Result<Option<(Seq, EventBytes)>, Rejection>> {
+        Box::pin(std::future::ready(Ok(None)))
     }
 
     /// The sequence of a key's last event before `end` that is retained and not erased, or 0.

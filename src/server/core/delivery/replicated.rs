@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
+use std::ops::Range;
 
 use futures::future::BoxFuture;
 
@@ -10,7 +11,8 @@ use crate::core::consensus::{self, PageError, Prepare, ProposeError, RaftRuntime
 use crate::core::machine::{Command, Machine};
 use crate::core::pager::{Budget, TaskEnd};
 use crate::types::{
-    ChannelId, ClusterId, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
+    ChannelId, ClusterId, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp,
+    limits,
 };
 
 impl<E: RaftRuntime> Cluster for Replica<E> {
@@ -46,6 +48,15 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         Box::pin(
             async move { Replica::read_page(self, channel, seq).await.map_or_else(failed, found) },
         )
+    }
+
+    fn first_of_key<'a>(
+        &'a self,
+        channel: ChannelId,
+        key: &'a str,
+        range: Range<Seq>,
+    ) -> BoxFuture<'a, Result<Option<(Seq, EventBytes)>, Rejection>> {
+        Box::pin(async move { self.keys().first(channel, key, range).await })
     }
 
     fn key_version<'a>(

@@ -3,8 +3,15 @@
 //! The leader looks up the past, and the machine checks that nothing has changed since. Of two writers that race,
 //! the second meets the first one's record there, and its next lookup finds the conflict.
 
+mod earlier;
+
+use std::collections::BTreeSet;
+
 use crate::core::delivery::{Cluster, Handle, SessionId};
-use crate::core::machine::{Expectation, Machine, Transact, TransactionRefused, TransactionResult};
+use crate::core::machine::{
+    EVENT_PREFIX_BYTES, Expectation, Machine, Publish, Transact, TransactionRefused,
+    TransactionResult,
+};
 use crate::types::unstable::read_key;
 use crate::types::{ChannelId, Code, EventBytes, OrderKey, QosKey, Rejection, Seq, advice};
 use crate::wire::EventsBlock;
@@ -91,9 +98,15 @@ pub(super) async fn commit(
     transact: Transact,
     expected: &[Expected],
 ) -> Option<TransactionResult> {
+    if let Err(refused) = check_order(&transact, expected) {
+        return Some(Err(refused));
+    }
     for _ in 0..ROUNDS_MAX {
         let expectations = match confirmed_lookup(cluster, &transact, expected).await {
             Ok(expectations) => expectations,
+            Err(conflict) if conflict.rejection.code == Code::OutOfSequence => {
+                return Some(earlier::answer(cluster, &transact, expected, conflict).await);
+            }
             Err(refused) => return Some(Err(refused)),
         };
         match delivery.transact_if(session, transact.clone(), expectations).await? {
@@ -103,6 +116,26 @@ pub(super) async fn commit(
     }
     let message = "the channel has changed each time that the version of the key was looked up";
     Some(Err(Rejection::new(Code::Overloaded, message).hint("try again").into()))
+}
+
+/// Each publish of a transaction has one event.
+fn event_of(publish: &Publish) -> &[u8] {
+    &publish.events[EVENT_PREFIX_BYTES..]
+}
+
+/// Refuses an expectation that an earlier event of the same transaction makes false.
+fn check_order(transact: &Transact, expected: &[Expected]) -> Result<(), TransactionRefused> {
+    let mut keys = BTreeSet::new();
+    for (index, publish) in transact.publishes.iter().enumerate() {
+        let is_first = keys.insert((publish.channel, read_key(event_of(publish))));
+        if !is_first && expected.binary_search_by_key(&index, |one| one.index).is_ok() {
+            let message = "the event expects a version, but follows another event of its key in the transaction";
+            let why = Rejection::new(Code::BadRequest, message)
+                .hint("let only the first event of each key expect a version");
+            return Err(TransactionRefused::of_event(index, why));
+        }
+    }
+    Ok(())
 }
 
 /// A leader that was deposed may have an old version, so it reports a conflict only after a majority's confirmation.
