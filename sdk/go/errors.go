@@ -20,6 +20,8 @@ var (
 	ErrFull = errors.New("aqueduct: no room")
 	// ErrVersionConflict means that a key has another version than was expected. [Error.Version] has it.
 	ErrVersionConflict = errors.New("aqueduct: the key has another version")
+	// ErrEventsMissing means that the list of a key's events may lack some. [Error.Missing] has the gaps.
+	ErrEventsMissing = errors.New("aqueduct: events are missing")
 	// ErrClosed means that the client is closed.
 	ErrClosed = errors.New("aqueduct: the client is closed")
 )
@@ -53,6 +55,8 @@ type Error struct {
 	Batch []error
 	// Version is that of the key, with [ErrVersionConflict].
 	Version uint64
+	// Missing has the first and the last sequence of each gap in the channel, with [ErrEventsMissing].
+	Missing [][2]uint64
 	// Quota is the name of the quota that has refused the request, if one has.
 	Quota string
 
@@ -93,6 +97,8 @@ func (e *Error) Is(target error) bool {
 		return e.has(429)
 	case ErrVersionConflict:
 		return e.Code == "version_conflict"
+	case ErrEventsMissing:
+		return e.Code == "events_missing"
 	case errors.ErrUnsupported:
 		return e.Code == "version_mismatch" || e.Code == "unsupported"
 	}

@@ -11,9 +11,11 @@ import (
 
 type keyPage struct {
 	warned
-	Events    []listed
-	Next, End uint64
-	Version   *uint64
+	Events       []listed
+	Next, End    uint64
+	Version      *uint64
+	HistoryStart uint64 `json:"history_start"`
+	Lost         []struct{ First, Last uint64 }
 }
 
 func (p *keyPage) isOfNode() bool { return p.Version != nil }
@@ -37,16 +39,27 @@ func (c *Client) KeyVersion(ctx context.Context, channel, key string) (uint64, e
 }
 
 // KeyEvents calls each for the events of a key that follow the version after, oldest first, until it returns an error.
-// The Seq of the last one is the key's version.
+// The Seq of the last one is the key's version. If some may be missing, it returns [ErrEventsMissing] after the others.
 func (c *Client) KeyEvents(ctx context.Context, channel, key string, after uint64, each func(*Event) error) error {
 	from := "all"
 	if after > 0 {
 		from = strconv.FormatUint(after+1, 10)
 	}
+	var missing [][2]uint64
+	var due uint64 // where the next page begins, if that was within the history
 	for {
 		page, err := c.keyPage(ctx, channel, key, from)
 		if err != nil {
 			return err
+		}
+		if due > 0 && due < page.HistoryStart {
+			missing = append(missing, [2]uint64{due, page.HistoryStart - 1})
+		}
+		for _, lost := range page.Lost {
+			missing = append(missing, [2]uint64{lost.First, lost.Last})
+		}
+		if due = page.Next; due < page.HistoryStart {
+			due = 0
 		}
 		for i := range page.Events {
 			event := page.Events[i].event()
@@ -55,10 +68,23 @@ func (c *Client) KeyEvents(ctx context.Context, channel, key string, after uint6
 			}
 		}
 		if page.Next >= page.End {
-			return nil
+			return eventsMissing(missing)
 		}
 		from = strconv.FormatUint(page.Next, 10)
 	}
+}
+
+// eventsMissing returns nil if there is no gap.
+func eventsMissing(gaps [][2]uint64) error {
+	if len(gaps) == 0 {
+		return nil
+	}
+	message := fmt.Sprintf("the key may lack events: the channel is missing events %d to %d", gaps[0][0], gaps[0][1])
+	if len(gaps) > 1 {
+		message += " and later ones"
+	}
+	hint := "they were given up as lost, or have left the history meanwhile"
+	return &Error{Code: "events_missing", Message: message, Hint: hint, Missing: gaps}
 }
 
 // PublishExpecting is like [Client.Publish], if the key in options has this version.

@@ -5,7 +5,7 @@ use super::AdminError;
 use super::{Client, Transaction, TransactionError};
 use crate::types::{Code, Event, Name, Placement, Rejection, Seq};
 #[cfg(feature = "admin")]
-use crate::wire::admin::{KeyQuery, RetainedEvent};
+use crate::wire::admin::{KeyGaps, KeyQuery, RetainedEvent};
 
 impl Client {
     /// Publishes an event only if its key has this version. Of writers that race, exactly one wins. The event's
@@ -38,6 +38,10 @@ impl Client {
 
     /// All events of a key, oldest first. The sequence of the last is the key's version.
     /// [`AdminClient::key_events`](super::AdminClient::key_events) reads them page by page.
+    ///
+    /// # Errors
+    /// [`Code::StorageFailed`] if some may be missing: events of the channel were given up as lost, cannot be read,
+    /// or have left the history during the call. The pages have the other events, and name the lost ones.
     #[cfg(feature = "admin")]
     pub async fn key_events(
         &self,
@@ -45,12 +49,15 @@ impl Client {
         key: &str,
     ) -> Result<Vec<RetainedEvent>, AdminError> {
         let mut events = Vec::new();
+        let mut gaps = KeyGaps::default();
         let mut next = Some(KeyQuery::new(key));
         while let Some(query) = next {
             let answer = self.admin().key_events(channel, &query).await?.value;
             next = query.after(&answer);
+            gaps.note(&answer.page);
             events.extend(answer.page.events);
         }
+        gaps.check(channel).map_err(AdminError::Refused)?;
         Ok(events)
     }
 }

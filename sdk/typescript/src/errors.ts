@@ -64,6 +64,23 @@ export class VersionConflict extends AqueductError {
   }
 }
 
+/** The list of a key's events may lack some. It is thrown after the others were listed. */
+export class EventsMissing extends AqueductError {
+  override name = "EventsMissing";
+
+  constructor(
+    /** The gaps in the channel's sequences. */
+    readonly ranges: { first: number; last: number }[],
+  ) {
+    const more = ranges.length > 1 ? " and later ones" : "";
+    super({
+      code: "events_missing",
+      message: `the key may lack events: the channel is missing events ${ranges[0]?.first} to ${ranges[0]?.last}${more}`,
+      hint: "they were given up as lost, or have left the history meanwhile",
+    });
+  }
+}
+
 /** Thrown by `result`: the job has ended without a result. */
 export class JobFailed extends Error {
   override name = "JobFailed";

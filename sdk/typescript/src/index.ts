@@ -2,7 +2,16 @@
 
 export { Client, type ClientOptions } from "./client.js";
 export { makeDelivery } from "./cloud-events.js";
-export { AqueductError, GiveUp, JobFailed, OutcomeUnknown, Retry, Snooze, VersionConflict } from "./errors.js";
+export {
+  AqueductError,
+  EventsMissing,
+  GiveUp,
+  JobFailed,
+  OutcomeUnknown,
+  Retry,
+  Snooze,
+  VersionConflict,
+} from "./errors.js";
 export type {
   Accepted,
   AddressedEvent,

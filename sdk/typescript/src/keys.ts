@@ -2,6 +2,7 @@
 
 import { checkType, given } from "./arguments.js";
 import { EVENTS_MAX, keyText, readEvent, type Listed } from "./cloud-events.js";
+import { EventsMissing } from "./errors.js";
 import type { Event } from "./events.js";
 import type { Send } from "./nodes.js";
 
@@ -16,6 +17,8 @@ interface Page {
   next: number;
   end: number;
   version: number;
+  history_start?: number;
+  lost?: EventsMissing["ranges"];
 }
 
 function readPage(send: Send, channelPath: string, key: string, from: string | number): Promise<Page> {
@@ -40,10 +43,18 @@ export async function* keyEvents<T>(
   const { after } = given(options, ["after"]);
   checkType("after", after, "number");
   let from: string | number = after ? after + 1 : "all";
+  const missing: EventsMissing["ranges"] = [];
+  // Where the next page begins, if that was within the history.
+  let due = Infinity;
   for (;;) {
     const page: Page = await readPage(send, path, key, from);
+    const start = page.history_start ?? 0;
+    if (due < start) missing.push({ first: due, last: start - 1 });
+    missing.push(...(page.lost ?? []));
+    due = start <= page.next ? page.next : Infinity;
     yield* page.events.map(readEvent<T>);
-    if (page.next >= page.end) return;
+    if (page.next >= page.end) break;
     from = page.next;
   }
+  if (missing.length > 0) throw new EventsMissing(missing);
 }

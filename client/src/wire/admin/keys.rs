@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{EventPage, UnreadableEvent};
-use crate::types::{ChannelId, FilterErrors, Name, NodeId, Seq, Start};
+use crate::types::{
+    ChannelId, Code, FilterErrors, Name, NodeId, Rejection, Seq, SeqRange, SeqRanges, Start,
+};
 
 /// Selects the retained events of one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +43,8 @@ impl KeyQuery {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeyPage {
-    /// The events. None is left out: one that cannot be read fails the request.
+    /// The events. One that cannot be read fails the request. Those in `lost` may have had any key. Events may
+    /// also be missing if `history_start` has passed the `next` of the page before.
     pub page: EventPage,
     /// The sequence of the key's last event before the page's `end`, or 0.
     pub version: Seq,
@@ -51,6 +54,39 @@ impl KeyPage {
     /// Creates the result.
     pub fn new(page: EventPage, version: Seq) -> KeyPage {
         KeyPage { page, version }
+    }
+}
+
+/// Collects, page by page, the sequences at which a key's events may be missing.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct KeyGaps {
+    missing: SeqRanges,
+    /// Where the next page begins, if that was within the history.
+    due: Option<Seq>,
+}
+
+impl KeyGaps {
+    /// Notes what a page lacks.
+    pub fn note(&mut self, page: &EventPage) {
+        let start = page.history_start.unwrap_or(0);
+        if let Some(first) = self.due.filter(|due| *due < start.min(page.end)) {
+            self.missing.insert_range(SeqRange { first, last: start.min(page.end) - 1 });
+        }
+        page.lost.iter().for_each(|range| self.missing.insert_range(range));
+        self.due = (start <= page.next).then_some(page.next);
+    }
+
+    /// Fails if the pages may lack an event of the key.
+    pub fn check(&self, channel: &Name) -> Result<(), Rejection> {
+        let Some(SeqRange { first, last }) = self.missing.iter().next() else { return Ok(()) };
+        let more = if self.missing.iter().nth(1).is_some() { " and later ones" } else { "" };
+        let message = format!(
+            "the key may lack events: channel '{channel}' is missing events {first} to {last}{more}"
+        );
+        Err(Rejection::new(Code::StorageFailed, message).hint(
+            "they were given up as lost, or have left the history meanwhile; see docs/operate/damage.md",
+        ))
     }
 }
 

@@ -5,6 +5,7 @@ from ._async_client import AsyncClient
 from ._client import Client
 from ._errors import (
     AqueductError,
+    EventsMissing,
     GiveUp,
     JobFailed,
     OutcomeUnknown,
@@ -30,6 +31,7 @@ __all__ = [
     "Delivery",
     "Event",
     "Gap",
+    "EventsMissing",
     "GiveUp",
     "JobFailed",
     "JobStatus",

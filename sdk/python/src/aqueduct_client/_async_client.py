@@ -259,6 +259,7 @@ class AsyncClient:
         """Lists the events of a key, oldest first, or those that follow the version `after`.
 
         The `seq` of the last one is the key's version. The channel needs `index_keys`.
+        If some may be missing, it raises `EventsMissing` after the others.
         """
         pages = _keys.Pages(channel, key, after)
         while pages.has_more:

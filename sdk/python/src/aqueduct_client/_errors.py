@@ -55,6 +55,13 @@ class VersionConflict(AqueductError):
     """The version that the key has."""
 
 
+class EventsMissing(AqueductError):
+    """The list of a key's events may lack some. It is raised after the others were listed."""
+
+    ranges: Sequence[tuple[int, int]] = ()
+    """The first and the last sequence of each gap in the channel."""
+
+
 class Closed(RuntimeError, CancelledError):
     """The client was closed before or during a call."""
 

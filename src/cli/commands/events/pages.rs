@@ -65,8 +65,8 @@ impl Pages {
             warn_unreadable(event);
             self.failure.get_or_insert_with(|| unreadable_event(&self.channel, event).into());
         }
-        for range @ SeqRange { first, last } in page.lost.iter() {
-            say(format_args!("warning: events {first} to {last} were given up as lost"));
+        for range in page.lost.iter() {
+            warn_lost(range);
             self.failure.get_or_insert_with(|| missing_events(&self.channel, range));
         }
         let errors = &mut self.filter_errors;
@@ -101,6 +101,11 @@ impl Pages {
 pub fn missing_events(channel: &Name, SeqRange { first, last }: SeqRange) -> Failure {
     Failure::from(anyhow::anyhow!("the output lacks events {first} to {last} of channel {channel}"))
         .hint("they were damaged, or have left the history meanwhile; see docs/operate/damage.md")
+}
+
+/// Warns that events were left out because they were given up.
+pub fn warn_lost(SeqRange { first, last }: SeqRange) {
+    say(format_args!("warning: events {first} to {last} were given up as lost"));
 }
 
 /// Warns that an event was left out because it cannot be read.

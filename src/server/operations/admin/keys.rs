@@ -6,7 +6,8 @@ use super::context::AdminContext;
 use super::events::LOADS_MAX;
 use super::qos::find_channel;
 use super::scan::as_listed;
-use crate::types::{Code, Name, Rejection, Seq, Start};
+use crate::core::machine::Channel;
+use crate::types::{Code, Name, Rejection, Seq, SeqRange, Start};
 use crate::wire::admin::{KeyIndexBuild, KeyPage, KeyQuery};
 
 /// A page ends with the step that brings it to one of these.
@@ -32,6 +33,14 @@ impl AdminContext {
         let version = replica.keys().version(id, &query.key, page.end).await?;
         let max = query.max.unwrap_or(u64::MAX).min(PAGE_EVENTS_MAX) as usize;
         let mut from = self.first_seq(name, query.from).await?;
+        // `from` lies behind any lost events at the start.
+        let first = match query.from {
+            Start::Seq(seq) => query.from.seq_of_last(page.end).unwrap_or(seq),
+            _ => from,
+        };
+        let history_start =
+            || replica.read(|machine| find_channel(machine, name).map(Channel::history_start));
+        page.history_start = Some(history_start()?);
         let began = Instant::now();
         let mut bytes = 0;
         while from <= version
@@ -42,6 +51,13 @@ impl AdminContext {
             let left = max - page.events.len();
             let found =
                 replica.keys().history(id, &query.key, from..version + 1, left).await?.whole()?;
+            let start = history_start()?;
+            if page.events.is_empty() {
+                page.history_start = Some(start);
+            } else if page.history_start <= Some(from) && from < start {
+                // The history was trimmed past this step. The reader sees that in the next page.
+                break;
+            }
             from = found.next;
             bytes += found.events.iter().map(|(.., payload)| payload.event.len()).sum::<usize>();
             replica.read(|machine| {
@@ -57,6 +73,13 @@ impl AdminContext {
             })?;
         }
         page.next = if from <= version { from } else { page.end };
+        // The keys of lost events are not known, so each may have had this one.
+        let passed = SeqRange { first, last: page.next.saturating_sub(1) };
+        if !passed.is_empty() {
+            page.lost = replica.read(|machine| {
+                find_channel(machine, name).map(|channel| channel.lost().within(passed))
+            })?;
+        }
         Ok(KeyPage::new(page, version))
     }
 

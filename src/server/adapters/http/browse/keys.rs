@@ -10,9 +10,9 @@ use utoipa_axum::routes;
 use super::selection::Selection;
 use super::{EventListing, listing, page_query};
 use crate::adapters::http::extract::{Json, Path};
-use crate::adapters::http::warning::Warnings;
+use crate::adapters::http::warning::{Warning, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
-use crate::types::Name;
+use crate::types::{Name, Start};
 use crate::wire::admin::{KeyPage, KeyQuery};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
@@ -26,12 +26,15 @@ struct KeyListing {
     listing: EventListing,
     /// The sequence of the key's last event, or 0 if it has none.
     version: u64,
+    /// Where the channel's history begins. If it has passed the `next` of the page before, the events in between
+    /// may be missing.
+    history_start: u64,
 }
 
 /// List the events of a key, and read its version
 ///
-/// The channel must have `index_keys`. No event is left out: while the index is being built, or if an event
-/// cannot be read, the answer is 503. For only the version, ask with `from=new`.
+/// The channel must have `index_keys`. While the index is being built, or if an event cannot be read, the answer
+/// is 503. The events in `lost` may have had this key. For only the version, ask with `from=new`.
 #[utoipa::path(get, path = "/v1/channels/{channel}/keys/{key}", tag = "events",
     params(
         ("channel" = Name, Path, description = "The channel's name"),
@@ -57,7 +60,22 @@ async fn get_key(
     let admin = caller.admin().without_wait_for_index();
     let KeyPage { page, version, .. } = admin.key_events(&channel, &query).await?.value;
     let bytes = page.events.iter().map(|retained| retained.event.len()).sum();
-    let encode =
-        move || Json(KeyListing { listing: EventListing { warnings, ..listing(page) }, version });
+    if matches!(query.from, Start::Seq(from) if from.max(1) < page.first_retained) {
+        warnings.add(Warning::new(
+            format!("channel '{channel}' no longer retains all events from the given sequence on"),
+            "the key may have had some of them; retention=forever keeps every event",
+        ));
+    }
+    let history_start = page.history_start.unwrap_or(0);
+    let encode = move || {
+        let listing = listing(page);
+        if !listing.lost.is_empty() {
+            warnings.add(Warning::new(
+                format!("the key may lack events, because channel '{channel}' has lost some"),
+                "`lost` has their sequences; see docs/operate/damage.md",
+            ));
+        }
+        Json(KeyListing { listing: EventListing { warnings, ..listing }, version, history_start })
+    };
     Ok(caller.api().events_answer(bytes, encode).await)
 }

@@ -6,7 +6,7 @@ import { plural } from "../lib/format.js";
 import { go } from "../lib/route.js";
 import { h } from "../ui/dom.js";
 import { live } from "../ui/live.js";
-import { card, empty, link } from "../ui/parts.js";
+import { card, empty, link, note } from "../ui/parts.js";
 import { sidePanel } from "../ui/side-panel.js";
 import { PAGE_ROWS, pageLink, tableFoot, wholeNumber } from "../ui/table.js";
 import { eventRows } from "./event-rows.js";
@@ -27,9 +27,15 @@ export function keyEvents(channel, { key, from, seq }, signal) {
   const list = live({
     signal,
     load: () => getWithEvents(path`channels/${channel}/keys/${key}`, { from: wholeNumber(from) || "all", max: PAGE_ROWS }),
-    render: ({ events, version, next, end }) =>
+    render: ({ events, version, next, end, first_retained, lost = [] }) =>
       card(
         {},
+        wholeNumber(from) > 0 &&
+          wholeNumber(from) < first_retained &&
+          note("warn", `The events before ${first_retained} are no longer retained. Some may have had this key.`),
+        ...lost.map(({ first, last }) =>
+          note("warn", `Events ${first} to ${last} were damaged, and were given up as lost. They may have had this key.`),
+        ),
         eventRows(events, panel, empty("No events", "The channel retains no event with this key.")),
         tableFoot(
           `${plural(events.length, "event")} shown, oldest first. The key has version ${version}.`,
