@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{Keys, Source, Store};
 use crate::core::machine::{Channel, KeyedEvents, Machine};
-use crate::core::storage::key_index::Marks;
+use crate::core::storage::key_index::{MERGE_BYTES_MAX, Marks};
 use crate::support::env::Runtime;
 use crate::support::planted::{Bug, planted};
 use crate::types::{ChannelId, Seq};
@@ -17,8 +17,8 @@ const FOLLOW_EVERY: Duration = Duration::from_millis(100);
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 /// The pause before a page that could not be read is tried again.
 const STALL_PAUSE: Duration = Duration::from_secs(10);
-/// A merge writes at most about this much before it frees its input.
-const MERGE_BYTES_MAX: u64 = 256 << 20;
+/// The time for which removals of channels are collected, because each write adds a file to merge.
+const REMOVAL_PAUSE: Duration = Duration::from_secs(2);
 /// The entries that are buffered under one lock, which lookups need too.
 const ENTRIES_PER_LOCK: usize = 1024;
 
@@ -43,11 +43,13 @@ impl<S: Source> Keys<S> {
         loop {
             index.written.notified().await;
             loop {
-                while !self.has_room_to_merge() {
-                    self.source.env().sleep(IDLE_PAUSE).await;
-                }
                 let generation = index.state.lock().generation;
-                if self.in_store(generation, |store| store.compact()).await != Some(true) {
+                if self.in_store(generation, |store| store.drop_removed()).await.is_none() {
+                    break;
+                }
+                if !self.has_room_to_merge() {
+                    self.source.env().sleep(IDLE_PAUSE).await;
+                } else if self.in_store(generation, |store| store.compact()).await != Some(true) {
                     break;
                 }
             }
@@ -83,6 +85,11 @@ impl<S: Source> Keys<S> {
         }
         let now = self.source.env().monotonic();
         retries.retain(|_, retry_at| *retry_at > now);
+        // This write frees files, so it does not wait for room on the disk.
+        let is_due = index.state.lock().write_at.is_some_and(|at| at <= now);
+        if is_due && !index.store.usage().is_congested {
+            self.write().await?;
+        }
         let mut is_behind = false;
         for channel in channels {
             if index.state.lock().unwritten >= index.store.events_per_write() {
@@ -140,8 +147,7 @@ impl<S: Source> Keys<S> {
         state.generation += 1;
         state.marks.retain(|channel, _| indexed.contains(channel));
         Arc::make_mut(&mut state.buffer).0.retain(|channel, _| indexed.contains(channel));
-        // The write frees their files.
-        state.unwritten = state.unwritten.max(index.store.events_per_write());
+        state.write_at.get_or_insert(self.source.env().monotonic() + REMOVAL_PAUSE);
     }
 
     /// Buffers the entries of a channel's next records. Returns whether it was behind by more than those.
@@ -197,6 +203,7 @@ impl<S: Source> Keys<S> {
         index.written.notify_one();
         let mut state = index.state.lock();
         state.unwritten = 0;
+        state.write_at = None;
         state.buffer = Arc::default();
         (state.generation == generation).then_some(())
     }

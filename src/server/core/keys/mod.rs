@@ -15,13 +15,14 @@ mod lookup;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::core::machine::{Channel, Machine, PageRecords};
-use crate::core::storage::key_index::{Entries, KeyIndex};
+use crate::core::storage::key_index::{Entries, KeyIndex, is_passing};
 use crate::support::env::Runtime;
 use crate::support::log::warn;
 use crate::types::{ChannelId, ClusterId, Name, Payload, PayloadKey, Rejection, Seq, limits};
@@ -82,6 +83,8 @@ struct State {
     buffer: Arc<Entries>,
     /// The events that the marks have passed since the last write.
     unwritten: u64,
+    /// When to write, because the stored marks may have a channel that has lost its index.
+    write_at: Option<Duration>,
     /// Rises whenever a mark is withdrawn. Whoever has read a mark may rely on it only while this stays.
     generation: u64,
     store: Store,
@@ -124,13 +127,11 @@ impl Index {
 
     /// Gives the store up after an error in this generation: for good, unless the cause lies outside its files.
     fn failed(&self, generation: u64, error: &io::Error) {
-        use rustix::io::Errno;
-        let passing = [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOMEM];
         let mut state = self.state.lock();
         if state.generation != generation {
             return;
         }
-        if Errno::from_io_error(error).is_some_and(|errno| passing.contains(&errno)) {
+        if is_passing(error) {
             warn!(%error, "the index of keys has failed, and goes on from what it has stored");
             state.reset(Store::ToOpen);
         } else {

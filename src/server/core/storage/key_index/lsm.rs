@@ -4,9 +4,11 @@
 //! are the value of one further key, after the byte [`FORMAT`].
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::panic::AssertUnwindSafe;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, io};
 
 use lsm_tree::compaction::filter::Context;
@@ -16,9 +18,9 @@ use lsm_tree::{
     AbstractTree, AnyTree, Cache, Config, DescriptorTable, Guard, SeqNo, SequenceNumberCounter,
 };
 use parking_lot::{Mutex, RwLock};
-use xxhash_rust::xxh3::xxh3_128;
 
-use super::{Entries, KeyIndex, Marks, Query, Usage};
+use super::verify::{self, damaged};
+use super::{Entries, KeyIndex, MERGE_BYTES_MAX, Marks, Query, Usage};
 use crate::support::env::private;
 use crate::types::{ChannelId, OrderKey, Seq};
 
@@ -47,6 +49,10 @@ pub(crate) struct LsmIndex {
     versions: SequenceNumberCounter,
     cache: Mutex<Option<Arc<Cache>>>,
     floors: Arc<Mutex<Floors>>,
+    /// Whether files may hold nothing but removed channels.
+    is_to_drop: AtomicBool,
+    /// Whether files may hold removed channels beside others.
+    is_to_rewrite: AtomicBool,
     usage: Mutex<Usage>,
     /// A merge may outlast its node, and must end before the directory is opened again.
     _directory_lock: Box<dyn Send + Sync>,
@@ -60,13 +66,22 @@ impl LsmIndex {
             versions: SequenceNumberCounter::default(),
             cache: Mutex::default(),
             floors: Arc::default(),
+            is_to_drop: AtomicBool::new(false),
+            is_to_rewrite: AtomicBool::new(false),
             usage: Mutex::default(),
             _directory_lock: directory_lock,
         }
     }
 
+    fn was_created(&self) -> io::Result<bool> {
+        self.dir.join(verify::CURRENT).try_exists()
+    }
+
     fn open_tree(&self) -> io::Result<AnyTree> {
         private::create_dir(&self.dir)?;
+        if self.was_created()? {
+            verify::prepare(&self.dir)?;
+        }
         let cache = Arc::new(Cache::with_capacity_bytes(CACHE_BYTES));
         *self.cache.lock() = Some(cache.clone());
         let filter = Arc::new(DropUnneeded(AssertUnwindSafe(self.floors.clone())));
@@ -95,17 +110,61 @@ impl LsmIndex {
         *self.cache.lock() = None;
         *self.usage.lock() = Usage::default();
     }
+
+    fn remove_files(&self) -> io::Result<()> {
+        let removed = if self.dir.is_file() {
+            fs::remove_file(&self.dir)
+        } else {
+            fs::remove_dir_all(&self.dir)
+        };
+        match removed {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes the files that hold only removed channels out of the tree. Returns whether those had any entry.
+    fn unlist_removed(&self) -> io::Result<bool> {
+        let open = self.tree.read();
+        let Some(tree) = &*open else { return Ok(false) };
+        // While this is locked, no write begins a channel.
+        let floors = self.floors.lock();
+        let mut has_any = false;
+        for gap in gaps(&floors) {
+            if has_entries(tree, gap.clone())? {
+                tree.drop_range(gap).map_err(as_io)?;
+                has_any = true;
+            }
+        }
+        Ok(has_any)
+    }
+
+    /// Merges all files, if some hold removed channels and it is no larger than other merges.
+    fn rewrite_without_removed(&self, tree: &AnyTree) -> io::Result<()> {
+        if tree.disk_space() > MERGE_BYTES_MAX || !self.is_to_rewrite.swap(false, Ordering::SeqCst)
+        {
+            return Ok(());
+        }
+        let gaps = gaps(&self.floors.lock());
+        for gap in gaps {
+            if has_entries(tree, gap)? {
+                return tree.major_compact(TABLE_BYTES, SeqNo::MAX).map_err(as_io);
+            }
+        }
+        Ok(())
+    }
 }
 
 impl KeyIndex for LsmIndex {
     fn open(&self) -> io::Result<Option<Marks>> {
         let mut open = self.tree.write();
         self.close(&mut open);
-        if !self.dir.try_exists()? {
-            return Ok(None);
-        }
-        check_manifest(&self.dir)?;
-        let tree = self.open_tree()?;
+        let tree = self.was_created()?.then(|| self.open_tree()).transpose()?;
+        let Some(tree) = tree.filter(|tree| tree.table_count() > 0) else {
+            // A crash or a full disk may have ended the first write.
+            self.close(&mut open);
+            return self.remove_files().map(|()| None);
+        };
         let stored = tree.get(MARKS_KEY, SeqNo::MAX).map_err(as_io)?;
         let marks = match stored.as_deref() {
             Some([FORMAT, rest @ ..]) => postcard::from_bytes::<Marks>(rest).ok(),
@@ -113,6 +172,7 @@ impl KeyIndex for LsmIndex {
         };
         let marks = marks.ok_or_else(|| damaged("it has no marks of this format"))?;
         *self.floors.lock() = floors_of(&marks);
+        self.is_to_drop.store(true, Ordering::SeqCst);
         self.measure(&tree);
         *open = Some(tree);
         Ok(Some(marks))
@@ -136,10 +196,8 @@ impl KeyIndex for LsmIndex {
         ingestion.write(&MARKS_KEY[..], value).map_err(as_io)?;
         ingestion.finish().map_err(as_io)?;
         let earlier = std::mem::replace(&mut *self.floors.lock(), floors_of(marks));
-        for channel in earlier.into_keys().filter(|id| !marks.channels.contains_key(id)) {
-            let all =
-                encode(channel, OrderKey(0), 0)..=encode(channel, OrderKey(u32::MAX), Seq::MAX);
-            tree.drop_range(all).map_err(as_io)?;
+        if earlier.keys().any(|channel| !marks.channels.contains_key(channel)) {
+            self.is_to_drop.store(true, Ordering::SeqCst);
         }
         self.measure(tree);
         Ok(())
@@ -157,6 +215,20 @@ impl KeyIndex for LsmIndex {
         query.take(found.map(Guard::key).map(seq)).into_iter().collect()
     }
 
+    fn drop_removed(&self) -> io::Result<()> {
+        if !self.is_to_drop.swap(false, Ordering::SeqCst) || !self.unlist_removed()? {
+            return Ok(());
+        }
+        self.is_to_rewrite.store(true, Ordering::SeqCst);
+        // Earlier versions of the tree keep the files, until a merge or until it is opened again. The old tree
+        // answers on if that fails.
+        if let Some(tree) = &mut *self.tree.write() {
+            *tree = self.open_tree()?;
+            self.measure(tree);
+        }
+        Ok(())
+    }
+
     fn compact(&self) -> io::Result<bool> {
         let open = self.tree.read();
         let Some(tree) = &*open else { return Ok(false) };
@@ -165,6 +237,9 @@ impl KeyIndex for LsmIndex {
         let before = self.versions.get();
         // No reader asks for an earlier version. A lower threshold would keep the merged files until the next merge.
         tree.compact(Arc::new(strategy), SeqNo::MAX).map_err(as_io)?;
+        if self.versions.get() == before {
+            self.rewrite_without_removed(tree)?;
+        }
         self.measure(tree);
         Ok(self.versions.get() > before)
     }
@@ -173,10 +248,7 @@ impl KeyIndex for LsmIndex {
         let mut open = self.tree.write();
         self.close(&mut open);
         self.floors.lock().clear();
-        match fs::remove_dir_all(&self.dir) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        self.remove_files()
     }
 
     fn usage(&self) -> Usage {
@@ -189,17 +261,18 @@ impl KeyIndex for LsmIndex {
     }
 }
 
-/// `lsm-tree` stores a checksum of its list of files, and does not compare it. A flipped bit could then drop a
-/// file unnoticed. The file `current` has the list's number and that checksum.
-fn check_manifest(dir: &Path) -> io::Result<()> {
-    let current = fs::read(dir.join("current"))?;
-    let parts = current.split_first_chunk().and_then(|(id, rest)| Some((id, rest.first_chunk()?)));
-    let (id, checksum) = parts.ok_or_else(|| damaged("the file `current` is cut short"))?;
-    let manifest = fs::read(dir.join(format!("v{}", u64::from_le_bytes(*id))))?;
-    if xxh3_128(&manifest) != u128::from_le_bytes(*checksum) {
-        return Err(damaged("its list of files has a wrong checksum"));
-    }
-    Ok(())
+/// The ranges of keys before, between and after the channels that are needed.
+fn gaps(floors: &Floors) -> Vec<Range<[u8; 20]>> {
+    let first_key = |channel| encode(ChannelId(channel), OrderKey(0), 0);
+    let starts = std::iter::once(0).chain(floors.keys().map(|id| id.0.saturating_add(1)));
+    let ends = floors.keys().map(|id| id.0).chain([u64::MAX]);
+    let gaps = starts.zip(ends).filter(|(start, end)| start < end);
+    gaps.map(|(start, end)| first_key(start)..first_key(end)).collect()
+}
+
+fn has_entries(tree: &AnyTree, range: Range<[u8; 20]>) -> io::Result<bool> {
+    let first = tree.range(range, SeqNo::MAX, None).next();
+    Ok(first.map(Guard::key).transpose().map_err(as_io)?.is_some())
 }
 
 fn encode(channel: ChannelId, key: OrderKey, seq: Seq) -> [u8; 20] {
@@ -223,12 +296,9 @@ fn floors_of(marks: &Marks) -> Floors {
 fn as_io(error: lsm_tree::Error) -> io::Error {
     match error {
         lsm_tree::Error::Io(error) => error,
+        lsm_tree::Error::Unrecoverable => damaged("one of its files is missing or not whole"),
         other => damaged(&format!("{other:?}")),
     }
-}
-
-fn damaged(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
 /// Gives each merge the floors of its time.

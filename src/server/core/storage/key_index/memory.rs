@@ -29,6 +29,10 @@ impl KeyIndex for MemoryIndex {
         Ok(self.0.lock().0.find(query))
     }
 
+    fn drop_removed(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     fn compact(&self) -> io::Result<bool> {
         Ok(false)
     }

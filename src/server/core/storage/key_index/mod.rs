@@ -7,6 +7,7 @@ mod lsm;
 mod memory;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,6 +21,8 @@ use crate::types::{ChannelId, ClusterId, OrderKey, Seq};
 
 /// The index's directory within the data directory.
 pub const KEYS_DIR: &str = "keys";
+/// A merge writes at most about this much before it frees its input.
+pub(crate) const MERGE_BYTES_MAX: u64 = 256 << 20;
 
 /// Entries in memory.
 #[derive(Debug, Clone, Default)]
@@ -75,6 +78,16 @@ pub(crate) struct Usage {
     pub is_congested: bool,
 }
 
+/// Whether a store's error has its cause outside the store's files.
+pub(crate) fn is_passing(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    let causes = [Errno::NOSPC, Errno::DQUOT, Errno::FBIG, Errno::ROFS, Errno::MFILE, Errno::NFILE];
+    // `lsm-tree` writes through `tempfile`, whose errors keep the system's number only in their text.
+    let text = error.to_string();
+    error.kind() == io::ErrorKind::OutOfMemory
+        || causes.iter().any(|cause| text.starts_with(&io::Error::from(*cause).to_string()))
+}
+
 /// A store of entries. Except for `usage` and `events_per_write`, its calls block.
 pub(crate) trait KeyIndex: Send + Sync {
     /// Opens the store, or opens it again after an error. Returns the marks of the last write, if there was one.
@@ -84,6 +97,10 @@ pub(crate) trait KeyIndex: Send + Sync {
     fn write(&self, entries: &Entries, marks: &Marks) -> io::Result<()>;
 
     fn find(&self, query: &Query) -> io::Result<Vec<Seq>>;
+
+    /// Deletes the files that hold only channels which the marks no longer have. It needs no room, and must not run
+    /// beside `compact`, which takes those channels out of the other files.
+    fn drop_removed(&self) -> io::Result<()>;
 
     /// Merges some files. Returns whether there was anything to do.
     fn compact(&self) -> io::Result<bool>;
