@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use aqueduct::types::{EventBytes, Name, Qos, Seq};
+use aqueduct::types::{EventBytes, Name, Qos, Seq, SeqRanges};
 use aqueduct::wire::admin::{CancelledJob, Erasure, KeyQuery, ScheduleSpec};
 use tokio::time::timeout;
 
@@ -50,6 +50,20 @@ impl KeysAdmin for AdminProbe {
             .await??
             .value
             .check()?)
+    }
+
+    async fn first_letter(&self, channel: &Name) -> Result<Option<(Seq, Seq)>> {
+        let admin = self.next_member()?;
+        let list = timeout(ANSWER_WITHIN, admin.dead_letters(channel, 0, 1)).await??.value;
+        Ok(list.letters.first().map(|letter| (letter.seq, letter.origin_seq)))
+    }
+
+    async fn replay_letter(&self, channel: &Name, letter: Seq, to_all: bool) -> Result<bool> {
+        let (admin, letters) = (self.next_member()?, SeqRanges::from_iter([letter]));
+        let dead = channel.dead_letter();
+        let answer =
+            timeout(ANSWER_WITHIN, admin.replay_letters(&dead, &letters, to_all)).await??;
+        Ok(answer.value.replayed > 0)
     }
 }
 

@@ -176,7 +176,7 @@ impl Cluster {
                 Ok(_) if channel == cancellations::CHANNEL || unique::has_channel(&channel) => {
                     continue;
                 }
-                Ok(_) if channel == versions::CHANNEL || defaults::has_channel(&channel) => {
+                Ok(_) if versions::has_channel(&channel) || defaults::has_channel(&channel) => {
                     continue;
                 }
                 Ok(payload) => {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use aqueduct::types::{ChannelId, Name, Rejection, Seq};
+use aqueduct::types::{ChannelId, Name, Rejection, Seq, SeqRanges};
 use aqueduct::unstable::consensus::Replica;
 use aqueduct::unstable::intake::SourceId;
-use aqueduct::unstable::machine::{Command, Reply};
+use aqueduct::unstable::machine::{Command, DeadLetterEffect, ReplayTo, Reply};
 
 use super::cluster::Cluster;
 use super::env::SimEnv;
@@ -58,6 +58,29 @@ impl KeysAdmin for Cluster {
                 }
             }
             Ok(())
+        })
+        .await
+    }
+
+    async fn first_letter(&self, channel: &Name) -> Result<Option<(Seq, Seq)>> {
+        Ok(leader(self)?.read(|machine| {
+            let letters = machine.channel_by_name(&channel.dead_letter())?;
+            letters.dead_letters_from(0).next().map(|(seq, letter)| (seq, letter.seq))
+        }))
+    }
+
+    async fn replay_letter(&self, channel: &Name, letter: Seq, to_all: bool) -> Result<bool> {
+        self.answered(async {
+            let (replica, channel, _) = self.confirmed_end(&channel.dead_letter()).await?;
+            let to = if to_all { ReplayTo::All } else { ReplayTo::Proxy };
+            let sequences = SeqRanges::from_iter([letter]);
+            let replay = Command::ReplayLettersWithIds { channel, sequences, to };
+            match replica.execute(SourceId::Admin.into(), replay).await.map_err(Rejection::from)? {
+                Reply::Letters(runs) => {
+                    Ok(runs.iter().any(|run| matches!(run.fate, DeadLetterEffect::Replayed { .. })))
+                }
+                other => bail!("the answer is {other:?}"),
+            }
         })
         .await
     }

@@ -36,6 +36,9 @@ pub struct Load {
     /// Whether the workload of [`super::versions`] runs too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub versions: bool,
+    /// Whether that workload also replays dead letters, and publishes under ids.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub history_once: bool,
     /// The workload of [`super::defaults`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub defaults: Option<super::defaults::DefaultsSpec>,
@@ -68,6 +71,7 @@ impl Default for Load {
             once: false,
             cancellations: false,
             versions: false,
+            history_once: false,
             defaults: None,
             bad_jobs: false,
             replay: false,

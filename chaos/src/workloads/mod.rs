@@ -10,7 +10,7 @@
 //!   Operator        reconfigures, suspends and resumes consumers through a Control
 //!   once            a pipeline of transactions, a schedule, and writers and readers of subjects
 //!   cancellations   a supplier and workers that cancel jobs
-//!   versions        writers that race with expected versions, read keys and erase them
+//!   versions        writers that race with expected versions, read keys and erase them; replays of dead letters
 //!   defaults        a supplier and late workers that set no property
 //!   bad_jobs        a hung job, a failing job and poison jobs; real runs only
 //!   replay          a subscriber that reads the whole history again and again

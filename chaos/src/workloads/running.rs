@@ -25,7 +25,7 @@ use super::observer::{NodePoller, Probe, StatusPoller, ask};
 use super::once::{self, OnceAdmin, pipeline, schedule, subjects};
 use super::operator::{Control, Operator};
 use super::supplier::Supplier;
-use super::versions::{self, KeysAdmin, Writer};
+use super::versions::{self, KeysAdmin, Reader, ReaderClient, Replayer, Writer};
 use super::{ClientTimeouts, Load, Mode, SupplierSpec, World, bad_jobs, dead_letters, replay};
 use crate::history::{ClusterView, Once, What};
 
@@ -51,8 +51,10 @@ pub struct Running<N, E> {
     asks: Arc<AtomicU64>,
     /// What the actors of [`cancellations`] have done.
     job_calls: Arc<Mutex<Vec<Call>>>,
-    /// What the writers of [`versions`] have done. Each has a reference until its last call is answered.
-    key_calls: Arc<Mutex<Vec<versions::Call>>>,
+    /// What the actors of [`versions`] have done.
+    key_calls: versions::Calls,
+    /// Each of them that adds events has a reference until its last call is answered.
+    key_writers: Arc<()>,
     /// What the actors of [`defaults`] have seen.
     orders: Arc<Mutex<Vec<Seen>>>,
 }
@@ -103,7 +105,8 @@ impl Load {
             others: WaitGroup::new(),
             asks: Arc::default(),
             job_calls: Arc::default(),
-            key_calls: Arc::default(),
+            key_calls: versions::Calls::default(),
+            key_writers: Arc::default(),
             orders: Arc::default(),
         };
         running.prepare().await?;
@@ -336,13 +339,31 @@ impl<N: Net, E: Runtime> Running<N, E> {
         if !self.load.versions {
             return Ok(());
         }
-        admin.create_channel(&Name::new(versions::CHANNEL)?, versions::qos()?).await?;
+        let (channel, history_once) = (Name::new(versions::CHANNEL)?, self.load.history_once);
+        admin.create_channel(&channel, versions::qos()?).await?;
         for number in 1..=3 {
             let actor = self.actor(format!("{}/{number}", versions::CHANNEL));
-            let writer = Writer { actor, admin: admin.clone(), calls: self.key_calls.clone() };
-            self.spawn_in(&self.suppliers, writer.run());
+            let (admin, calls) = (admin.clone(), self.key_calls.clone());
+            self.spawn_key_writer(Writer { actor, admin, calls, history_once }.run());
+        }
+        if history_once {
+            for reader in Reader::ALL {
+                let actor = self.actor(format!("{channel}/{reader:?}").to_lowercase());
+                self.spawn(ReaderClient { actor, reader, calls: self.key_calls.clone() }.run());
+            }
+            let actor = self.actor(format!("{channel}/replayer"));
+            let (admin, calls) = (admin.clone(), self.key_calls.clone());
+            self.spawn_key_writer(Replayer { actor, admin, calls, channel }.run());
         }
         Ok(())
+    }
+
+    fn spawn_key_writer(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let writing = self.key_writers.clone();
+        self.spawn_in(&self.suppliers, async move {
+            work.await;
+            drop(writing);
+        });
     }
 
     /// Starts the workload of [`defaults`], if the load has it.
@@ -405,7 +426,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
         for turn in 0.. {
             let nodes = probe.nodes();
             if let Some(&via) = nodes.get(turn % nodes.len().max(1)) {
-                let is_writing = Arc::strong_count(&self.key_calls) > 1;
+                let is_writing = Arc::strong_count(&self.key_writers) > 1;
                 let view = ask(probe, &*recorder, "drain", &self.asks, via).await;
                 if let Some(view) = view.filter(|view| !is_writing && self.is_drained(view)) {
                     self.read_dead_letters(&view).await;
@@ -416,7 +437,7 @@ impl<N: Net, E: Runtime> Running<N, E> {
                         cancellations::record_verdict(&self.job_calls.lock(), ledger, &*recorder);
                     }
                     if let Some(events) = versions::events(&view) {
-                        versions::record_verdict(&self.key_calls.lock(), events, &*recorder);
+                        versions::record_verdict(&self.key_calls, &self.load, events, &*recorder);
                     }
                     if let Some(spec) = self.load.defaults {
                         self.judge_orders(spec, &view).await;
@@ -438,7 +459,8 @@ impl<N: Net, E: Runtime> Running<N, E> {
     /// Reads the dead letters. The invariants detect unread ones by comparing counts.
     async fn read_dead_letters(&self, view: &ClusterView) {
         let (env, recorder) = (&self.world.env, &*self.world.recorder);
-        let recorded = view.channels.iter().filter(|channel| !defaults::has_channel(&channel.name));
+        let has_own_judge = |name: &str| defaults::has_channel(name) || versions::has_channel(name);
+        let recorded = view.channels.iter().filter(|channel| !has_own_judge(&channel.name));
         for channel in recorded.filter(|channel| dead_letters::has_any(channel)) {
             let reading = async {
                 let client = self.world.client("coroner", &self.load.patience).await?;
@@ -491,6 +513,9 @@ impl<N: Net, E: Runtime> Running<N, E> {
 
     fn is_drained(&self, view: &ClusterView) -> bool {
         if self.load.defaults.is_some() && !defaults::is_drained(view) {
+            return false;
+        }
+        if self.load.history_once && !versions::is_drained(view) {
             return false;
         }
         let keyed = self.load.keys.map(KeysSpec::consumers);

@@ -63,11 +63,12 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "racing-writers",
         guards: "through kills, hangs and partitions of the leader and power cuts, one of the writers that \
-             expect a version wins, a key's list is whole, and erased events stay away",
+             expect a version wins, a key's list is whole, erased events stay away, and neither a \
+             replay nor a repeat adds to the history",
         testbed: TestbedNeeds { disks: DiskKind::Auto, config: SMALL_PAGES, ..PLAIN },
         load: |_| {
             let suppliers = vec![SupplierSpec { rate: 30, ..SupplierSpec::default() }];
-            Load { versions: true, suppliers, ..Load::default() }
+            Load { versions: true, history_once: true, suppliers, ..Load::default() }
         },
         plan: |_| {
             let faults = [
@@ -86,6 +87,15 @@ pub const ALL: &[Scenario] = &[
             ("version_conflicts", 20),
             ("keys_read", 20),
             ("keys_erased", 2),
+            ("letters_replayed", 2),
+            ("letters_replayed_to_all", 2),
+            ("events_replayed_twice", 2),
+            ("keys_read_after_replays", 2),
+            ("versions_accepted_after_replays", 2),
+            ("replays_passed_by_later_proxies", 2),
+            ("replays_passed_by_subscribers", 2),
+            ("expecting_publishes_repeated", 2),
+            ("rivals_for_ids_refused", 2),
         ],
         ..DEFAULT
     },

@@ -3,41 +3,17 @@
 //! - Each accepted event has expected the sequence of its key's previous event, or 0 if that may have been erased.
 //! - Each expectation, conflict and read names a version that the key may have had during the call.
 //! - A read lists each event up to its version unless that may have been erased, and none that was erased before.
-//! - The channel has exactly the accepted events, so none that was refused.
+//! - The channel has exactly the accepted events and one for each replay, so none that was refused.
 //!
 //! Sequences give the order of the events, so no search is needed. An erasure takes a key's events oldest first, so a
 //! version is either that of the last event or 0.
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use aqueduct::types::Seq;
-use serde::{Deserialize, Serialize};
 
-/// What a client did with a key, and between which times.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Call {
-    pub key: String,
-    pub began_us: u64,
-    pub ended_us: u64,
-    pub kind: CallKind,
-}
-
-/// The answer to a call.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum CallKind {
-    /// An event was published.
-    Accepted { expected: Seq, seq: Seq },
-    /// An event was refused.
-    Conflict { expected: Seq, version: Seq },
-    /// The key's events were listed.
-    Read { version: Seq, events: Vec<Seq> },
-    /// The key's events were erased. An attempt without an answer may have taken effect even after this call.
-    Erased { is_repeated: bool },
-    /// Events of other keys were published.
-    Filled { events: u64 },
-}
+use super::{Call, CallKind, KEPT_KEY};
 
 /// The accepted events and the erasures of one key.
 #[derive(Default)]
@@ -52,7 +28,7 @@ struct Key<'a> {
 /// The first promise that is broken.
 pub fn judge(calls: &[Call], events: u64) -> Result<BTreeMap<&'static str, u64>> {
     let mut keys = BTreeMap::<&str, Key>::new();
-    let mut accepted = 0;
+    let (mut accepted, mut replays, mut unsure) = (0, 0, 0);
     for call in calls {
         let key = keys.entry(&call.key).or_default();
         match call.kind {
@@ -65,21 +41,29 @@ pub fn judge(calls: &[Call], events: u64) -> Result<BTreeMap<&'static str, u64>>
             }
             CallKind::Erased { .. } => key.erasures.push(call),
             CallKind::Filled { events } => accepted += events,
+            CallKind::Replayed { is_sure: true, .. } => replays += 1,
+            CallKind::Replayed { .. } => unsure += 1,
             _ => {}
         }
     }
     let mut paths = BTreeMap::new();
     for call in calls {
         let path = keys[&*call.key].check(call).with_context(|| format!("in {call:?}"))?;
-        *paths.entry(path).or_default() += 1;
+        if let Some(path) = path {
+            *paths.entry(path).or_default() += 1;
+        }
     }
-    ensure!(accepted == events, "{accepted} events were accepted, and the channel has {events}");
+    ensure!(
+        (accepted + replays..=accepted + replays + unsure).contains(&events),
+        "{accepted} events were accepted, {replays} were replayed and {unsure} may have been, and the channel \
+         has {events}"
+    );
     Ok(paths)
 }
 
 impl Key<'_> {
-    fn check(&self, call: &Call) -> Result<&'static str> {
-        match call.kind {
+    fn check(&self, call: &Call) -> Result<Option<&'static str>> {
+        let path = match call.kind {
             CallKind::Accepted { expected, seq } => {
                 let previous = self.events.range(..seq).next_back();
                 let follows = previous.map_or(expected == 0, |(previous, event)| {
@@ -88,19 +72,27 @@ impl Key<'_> {
                 ensure!(follows, "the key's previous event is {previous:?}");
                 self.check_version(expected, call)?;
                 let is_after_erasure = expected == 0 && previous.is_some();
-                Ok(if is_after_erasure { "versions_begun_anew" } else { "versions_accepted" })
+                if is_after_erasure { "versions_begun_anew" } else { "versions_accepted" }
             }
             CallKind::Conflict { expected, version } => {
                 ensure!(expected != version, "the key had the expected version");
-                self.check_version(version, call).map(|()| "version_conflicts")
+                self.check_version(version, call)?;
+                "version_conflicts"
             }
             CallKind::Read { version, ref events } => {
                 self.check_version(version, call)?;
-                self.check_list(version, events, call).map(|()| "keys_read")
+                self.check_list(version, events, call)?;
+                "keys_read"
             }
-            CallKind::Erased { .. } => Ok("keys_erased"),
-            CallKind::Filled { .. } => Ok("key_pages_filled"),
-        }
+            CallKind::Erased { .. } => "keys_erased",
+            CallKind::Filled { .. } => "key_pages_filled",
+            CallKind::IdTaken { .. } if call.key != KEPT_KEY => bail!("the event has no id"),
+            CallKind::IdTaken { .. }
+            | CallKind::Repeated { .. }
+            | CallKind::Replayed { .. }
+            | CallKind::Delivered { .. } => return Ok(None),
+        };
+        Ok(Some(path))
     }
 
     fn check_version(&self, version: Seq, call: &Call) -> Result<()> {
