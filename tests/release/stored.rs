@@ -236,6 +236,21 @@ async fn a_data_directory_of_each_old_level_opens_whole() {
     }
 }
 
+#[tokio::test]
+async fn a_replay_that_an_old_release_stored_is_no_history() {
+    let sample = unpack("level-18");
+    let node = Node::start(&sample.path().join("data"), &[]).await;
+    let ask = async |words: &str| {
+        json_lines(aqueduct().args(words.split(' ')).args(["--servers", &node.addr])).await
+    };
+    assert_eq!(ask("events ls copies").await[1]["replay_of"], 1);
+    assert_eq!(ask("keys get copies ada").await.len(), 1);
+    assert_eq!(ask("sub copies --from all --until now").await.len(), 1);
+    ask("cluster finish-upgrade --yes").await;
+    ask("proxy create copies model --from all").await;
+    assert_eq!(ask("proxy show copies model").await[0]["pending"], 1);
+}
+
 /// `scripts/level-samples` made this cluster of level 17. The first node replays the log from its start, the second
 /// from a snapshot of level 13, and the third from one of level 16.
 #[tokio::test]

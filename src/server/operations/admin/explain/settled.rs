@@ -189,8 +189,8 @@ impl Case<'_> {
                  passed over it."
             }
             Some(slot) if slot.mark.again => {
-                "It is a dead letter that was replayed for another proxy, it was cancelled, or a \
-                 purge or a seek passed over it."
+                "It is a dead letter that was replayed for another proxy or before this one began, it was \
+                 cancelled, or a purge or a seek passed over it."
             }
             _ if is_of_bridge(&self.proxy.name) => {
                 "It was purged, or the bridge would have sent it back to where it came from."
