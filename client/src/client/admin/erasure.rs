@@ -1,5 +1,7 @@
 //! The admin client's operation that erases events.
 
+use serde::{Deserialize, Serialize};
+
 use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
@@ -8,6 +10,29 @@ use crate::wire::admin::{Answer, Erased, Erasure, ErasureCursor};
 
 /// The most unreadable events that a result lists.
 const UNREADABLE_MAX: usize = 100;
+
+/// How far an erasure has come. The HTTP API hands it to its caller between two requests.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum ErasureStage {
+    /// A dry run goes on until it has found each name of the filter, which its first request usually does.
+    FindNames {
+        unseen: Option<Vec<String>>,
+        cursor: Option<ErasureCursor>,
+    },
+    Begin,
+    /// With the sum of the answers so far.
+    GoOn(Box<Erased>),
+}
+
+impl ErasureStage {
+    pub fn first(erasure: &Erasure, if_any: bool) -> ErasureStage {
+        match erasure {
+            Erasure::Filter(_) if !if_any => ErasureStage::FindNames { unseen: None, cursor: None },
+            _ => ErasureStage::Begin,
+        }
+    }
+}
 
 /// Erasing events.
 impl<N: Net> AdminClient<N> {
@@ -24,10 +49,7 @@ impl<N: Net> AdminClient<N> {
         erasure: &Erasure,
         dry_run: bool,
     ) -> Result<Answer<Erased>, AdminError> {
-        if matches!(erasure, Erasure::Filter(_)) {
-            self.find_names(channel, erasure).await?;
-        }
-        self.erase_events_if_any(channel, erasure, dry_run).await
+        self.erase_to_end(channel, erasure, dry_run, ErasureStage::first(erasure, false)).await
     }
 
     /// Like [`Self::erase_events`], but the filter may read names that no event has.
@@ -37,36 +59,50 @@ impl<N: Net> AdminClient<N> {
         erasure: &Erasure,
         dry_run: bool,
     ) -> Result<Answer<Erased>, AdminError> {
-        let mut total = self.erase_some(channel, erasure, dry_run, None).await?;
-        while let Some(cursor) = total.value.next {
-            let step = self.erase_some(channel, erasure, dry_run, Some(cursor)).await;
-            let mut step = step.map_err(|error| interrupted(&total.value, error))?;
-            step.value.add_earlier(total.value);
-            total = step;
-        }
-        total.value.unseen_names = None;
-        Ok(total)
+        self.erase_to_end(channel, erasure, dry_run, ErasureStage::first(erasure, true)).await
     }
 
-    /// Makes a dry run until it has found each name of the filter, which its first request usually does.
-    async fn find_names(&self, channel: &Name, erasure: &Erasure) -> Result<(), AdminError> {
-        let (mut unseen, mut cursor) = (None::<Vec<String>>, None);
+    async fn erase_to_end(
+        &self,
+        channel: &Name,
+        erasure: &Erasure,
+        dry_run: bool,
+        mut stage: ErasureStage,
+    ) -> Result<Answer<Erased>, AdminError> {
         loop {
-            let step = self.erase_some(channel, erasure, true, cursor).await?.value;
-            if let Some(mut names) = step.unseen_names {
-                names.retain(|name| unseen.as_ref().is_none_or(|earlier| earlier.contains(name)));
-                unseen = Some(names);
-            }
-            cursor = step.next;
-            // An unreadable event may have the names, and fails the erasure anyway.
-            if !step.unreadable.is_empty() || unseen.as_ref().is_some_and(Vec::is_empty) {
-                return Ok(());
-            }
-            if cursor.is_none() {
-                let name = unseen.into_iter().flatten().next();
-                return name.map_or(Ok(()), |name| Err(unknown_name(channel, &name)));
+            match self.erase_step(channel, erasure, dry_run, stage).await? {
+                (_, Some(next)) => stage = next,
+                (total, None) => return Ok(total),
             }
         }
+    }
+
+    /// Makes one request of an erasure. Without a next stage, the answer is that of the whole erasure.
+    #[doc(hidden)]
+    pub async fn erase_step(
+        &self,
+        channel: &Name,
+        erasure: &Erasure,
+        dry_run: bool,
+        stage: ErasureStage,
+    ) -> Result<(Answer<Erased>, Option<ErasureStage>), AdminError> {
+        let mut total = match stage {
+            ErasureStage::FindNames { unseen, cursor } => {
+                let step = self.erase_some(channel, erasure, true, cursor).await?;
+                let next = after_names(channel, unseen, &step.value)?;
+                return Ok((step, Some(next)));
+            }
+            ErasureStage::Begin => self.erase_some(channel, erasure, dry_run, None).await?,
+            ErasureStage::GoOn(done) => {
+                let step = self.erase_some(channel, erasure, dry_run, done.next).await;
+                let mut step = step.map_err(|error| interrupted(&done, error))?;
+                step.value.add_earlier(*done);
+                step
+            }
+        };
+        total.value.unseen_names = None;
+        let next = total.value.next.map(|_| ErasureStage::GoOn(Box::new(total.value.clone())));
+        Ok((total, next))
     }
 
     async fn erase_some(
@@ -85,7 +121,8 @@ impl Erased {
     /// Fails if events that may match were left as they are.
     pub fn check(&self) -> Result<(), Rejection> {
         let done = if self.dry_run { "would be erased" } else { "were erased" };
-        let others = format!("{} other events {done}", self.erased + self.dead_letters);
+        let others =
+            format!("{} other events {done}", self.erased.saturating_add(self.dead_letters));
         if let Some(event) = self.unreadable.first() {
             let message = format!(
                 "event {} may match, and cannot be read: {}; {others}",
@@ -105,14 +142,36 @@ impl Erased {
     }
 
     fn add_earlier(&mut self, earlier: Erased) {
-        self.erased += earlier.erased;
-        self.dead_letters += earlier.dead_letters;
+        // Over HTTP, the earlier counts come from the caller.
+        self.erased = self.erased.saturating_add(earlier.erased);
+        self.dead_letters = self.dead_letters.saturating_add(earlier.dead_letters);
         let errors = &mut self.filter_errors;
-        errors.count += earlier.filter_errors.count;
+        errors.count = errors.count.saturating_add(earlier.filter_errors.count);
         errors.latest = errors.latest.take().or(earlier.filter_errors.latest);
         self.unreadable.splice(..0, earlier.unreadable);
         self.unreadable.truncate(UNREADABLE_MAX);
     }
+}
+
+/// What follows a `step` of the search for a filter's names, of which earlier steps have left some `unseen`.
+fn after_names(
+    channel: &Name,
+    mut unseen: Option<Vec<String>>,
+    step: &Erased,
+) -> Result<ErasureStage, AdminError> {
+    if let Some(mut names) = step.unseen_names.clone() {
+        names.retain(|name| unseen.as_ref().is_none_or(|earlier| earlier.contains(name)));
+        unseen = Some(names);
+    }
+    // An unreadable event may have the names, and fails the erasure anyway.
+    if !step.unreadable.is_empty() || unseen.as_ref().is_some_and(Vec::is_empty) {
+        return Ok(ErasureStage::Begin);
+    }
+    if step.next.is_some() {
+        return Ok(ErasureStage::FindNames { unseen, cursor: step.next });
+    }
+    let name = unseen.into_iter().flatten().next();
+    name.map_or(Ok(ErasureStage::Begin), |name| Err(unknown_name(channel, &name)))
 }
 
 fn unknown_name(channel: &Name, name: &str) -> AdminError {
@@ -127,7 +186,7 @@ fn unknown_name(channel: &Name, name: &str) -> AdminError {
 
 /// The error of an erasure that has failed after some requests. The other errors mean that nothing has changed.
 fn interrupted(done: &Erased, error: AdminError) -> AdminError {
-    let count = if done.dry_run { 0 } else { done.erased + done.dead_letters };
+    let count = if done.dry_run { 0 } else { done.erased.saturating_add(done.dead_letters) };
     let cause = match error {
         AdminError::Unknown { reason } => reason,
         other if count == 0 => return other,

@@ -55,6 +55,8 @@ use parking_lot::Mutex;
 use thiserror::Error;
 
 use dial::DialError;
+#[doc(hidden)]
+pub use erasure::ErasureStage;
 pub use users::IssuedToken;
 
 use self::call::Link;
