@@ -1,5 +1,8 @@
 //! Deleted events leave backups and the files of running nodes.
 
+mod marker;
+mod search;
+
 use std::fs;
 use std::path::Path;
 
