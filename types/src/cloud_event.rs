@@ -34,6 +34,7 @@ mod tests;
 
 use thiserror::Error;
 
+use super::shortened::shortened;
 use super::{Event, Seq, Value};
 
 /// Values for the required CloudEvents attributes, used when an event lacks them.
@@ -81,5 +82,5 @@ pub enum CloudEventError {
 }
 
 fn invalid(name: &str, why: &'static str) -> CloudEventError {
-    CloudEventError::Attribute { name: name.into(), why }
+    CloudEventError::Attribute { name: shortened(name), why }
 }

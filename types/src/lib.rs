@@ -26,6 +26,7 @@ mod forecast;
 mod host;
 mod id;
 mod job;
+mod json_size;
 mod lease;
 pub mod limits;
 mod member_cluster;
@@ -43,6 +44,7 @@ mod rejection;
 mod route;
 #[cfg(feature = "openapi")]
 mod schemas;
+mod shortened;
 mod side;
 mod start;
 mod subject;
@@ -112,9 +114,11 @@ pub mod unstable {
     pub use crate::cloud_event::data::Data as CloudData;
     pub use crate::cloud_event::json::split_cloud_event;
     pub use crate::content_hash::{ContentHash, FIRST_ACCEPTED};
+    pub use crate::json_size::JsonSize;
     pub use crate::node_trouble::NodeTrouble;
     pub use crate::order_key::read_key;
     pub use crate::qos::QosEntry;
     pub use crate::qos::key::FOREVER;
+    pub use crate::shortened::shortened;
     pub use crate::subject::read_subject;
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::prelude::*;
 
 use super::{CloudDefaults, CloudEventError, invalid, syntax};
+use crate::shortened::shortened;
 use crate::{DedupKey, Event, Header, OrderKey, Value, limits};
 
 /// The attribute that holds the media type of the data.
@@ -45,7 +46,7 @@ impl Attributes {
     pub fn into_event(mut self) -> Result<Event, CloudEventError> {
         let version = self.take_required("specversion")?;
         if version != "1.0" {
-            return Err(CloudEventError::Version(version));
+            return Err(CloudEventError::Version(shortened(version)));
         }
         let mut header = Header {
             kind: self.take_required("type")?,
@@ -185,6 +186,10 @@ impl Attributes {
 
     fn take_packed(&mut self, name: &str) -> Result<Vec<(String, Value)>, CloudEventError> {
         let Some(text) = self.take_text(name)? else { return Ok(Vec::new()) };
+        // Three bytes make an entry, which takes twenty times as much memory.
+        if text.len() > limits::EVENT_HEADER_BYTES_MAX.div_ceil(3) * 4 {
+            return Err(invalid(name, "is longer than all attributes of an event may be"));
+        }
         let bytes = BASE64_STANDARD.decode(text).ok();
         let entries = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         entries.ok_or_else(|| invalid(name, "is not what Aqueduct writes there"))

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use base64::prelude::*;
-use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json};
 
@@ -16,6 +16,8 @@ const DATA: &str = "data";
 const DATA_BASE64: &str = "data_base64";
 /// No event has room for more attributes. The limit keeps a large input from taking much more memory.
 const MEMBERS_MAX: usize = limits::EVENT_HEADER_BYTES_MAX;
+/// Stands for a string in an error. serde would quote all of it, in up to six times its bytes.
+const A_STRING: Unexpected<'static> = Unexpected::Other("a string");
 
 impl Event {
     /// Parses a CloudEvent in the JSON event format ("structured mode"). A leading byte order mark
@@ -40,7 +42,7 @@ impl Event {
         each: &mut dyn FnMut(Result<Event, CloudEventError>) -> bool,
     ) -> Result<(), serde_json::Error> {
         let mut parser = serde_json::Deserializer::from_slice(without_mark(json));
-        parser.deserialize_seq(Batch(each))?;
+        parser.deserialize_any(Batch(each))?;
         parser.end()
     }
 
@@ -110,11 +112,13 @@ fn without_mark(json: &[u8]) -> &[u8] {
 
 /// The value of an attribute; `None` for `null`, which means unset.
 fn attribute_value(name: &str, json: &RawValue) -> Result<Option<Value>, CloudEventError> {
-    Ok(match serde_json::from_str(json.get()) {
-        Ok(Json::Null) => None,
-        Ok(Json::Bool(truth)) => Some(Value::Bool(truth)),
-        Ok(Json::String(text)) => Some(Value::Text(text)),
-        Ok(Json::Number(number)) => {
+    // A list or an object is refused unparsed, because it can take a hundred times the memory of its text.
+    let scalar = Some(json.get()).filter(|json| !json.starts_with(['[', '{']));
+    Ok(match scalar.map(serde_json::from_str::<Json>) {
+        Some(Ok(Json::Null)) => None,
+        Some(Ok(Json::Bool(truth))) => Some(Value::Bool(truth)),
+        Some(Ok(Json::String(text))) => Some(Value::Text(text)),
+        Some(Ok(Json::Number(number))) => {
             number.as_i64().map(Value::Int).or(number.as_f64().map(Value::Float))
         }
         _ => return Err(invalid(name, "must be a string, a number or a boolean")),
@@ -146,7 +150,7 @@ impl Members<'_> {
 
 impl<'de> Deserialize<'de> for Members<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Members(Vec::new()))
+        deserializer.deserialize_any(Members(Vec::new()))
     }
 }
 
@@ -155,6 +159,10 @@ impl<'de> Visitor<'de> for Members<'de> {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("one CloudEvent")
+    }
+
+    fn visit_str<E: Error>(self, _: &str) -> Result<Self, E> {
+        Err(E::invalid_type(A_STRING, &self))
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
@@ -176,6 +184,10 @@ impl<'de> Visitor<'de> for Batch<'_> {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an array of CloudEvents")
+    }
+
+    fn visit_str<E: Error>(self, _: &str) -> Result<(), E> {
+        Err(E::invalid_type(A_STRING, &self))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
