@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use aqueduct_client::unstable::results;
+use aqueduct_client::unstable::{JsonSize, results};
 use serde_json::Value;
 
 use super::context::AdminContext;
@@ -20,12 +20,15 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 const OLD_JOBS_EVERY: u64 = 12;
 /// The most proxies in one call, for which delivery waits.
 const PROXIES_AT_ONCE: usize = 256;
+/// A progress with more JSON values is shown as a text, because parsing it would take much memory.
+const VALUES_MAX: usize = 4096;
 
 /// What a job has last reported.
 struct Progress {
     /// As a date.
     accepted: Timestamp,
-    value: Value,
+    text: String,
+    percent: Option<u8>,
 }
 
 impl AdminContext {
@@ -45,9 +48,9 @@ impl AdminContext {
         let ids = running.map(|job| reported_id(job.seq, &job.identity)).collect();
         let found = self.read_progress(channel, ids).await.unwrap_or_default();
         for job in jobs {
-            if let Some(Progress { value, .. }) = found.get(&job.seq) {
-                job.progress = Some(short_text(value));
-                job.progress_percent = percent(value);
+            if let Some(progress) = found.get(&job.seq) {
+                job.progress = Some(progress.text.clone());
+                job.progress_percent = progress.percent;
             }
         }
     }
@@ -149,9 +152,11 @@ fn parse(channel: &Name, retained: &RetainedEvent) -> Option<(Seq, Progress)> {
     let event = retained.event.decode().ok()?;
     let seq = results::job_of(&event, channel)
         .filter(|_| event.event_type() == Some(results::PROGRESS))?;
-    let as_text = |_| String::from_utf8_lossy(&event.body).into();
-    let value = serde_json::from_slice(&event.body).unwrap_or_else(as_text);
-    Some((seq, Progress { accepted: Timestamp(retained.accepted_us), value }))
+    let is_small = JsonSize::of(&event.body).values <= VALUES_MAX;
+    let value = is_small.then(|| event.json::<Value>().ok()).flatten();
+    let value = value.unwrap_or_else(|| String::from_utf8_lossy(&event.body).into());
+    let accepted = Timestamp(retained.accepted_us);
+    Some((seq, Progress { accepted, text: short_text(&value), percent: percent(&value) }))
 }
 
 /// The share that a progress states, in the forms that `docs/guides/results.md` lists.

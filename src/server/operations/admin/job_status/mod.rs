@@ -208,7 +208,10 @@ fn describe_ended(
 }
 
 fn reason_in(failure: &Stored) -> String {
-    let data: Option<serde_json::Value> = failure.event.json().ok();
-    let reason = data.as_ref().and_then(|data| data.get("reason")?.as_str());
-    reason.map_or_else(|| String::from_utf8_lossy(&failure.event.body).into(), String::from)
+    #[derive(serde::Deserialize)]
+    struct Data {
+        reason: String,
+    }
+    let data = failure.event.json::<Data>().ok().filter(|_| !failure.event.body.starts_with(b"["));
+    data.map_or_else(|| String::from_utf8_lossy(&failure.event.body).into(), |data| data.reason)
 }
