@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// Bottom first. A module may use modules of lower layers only.
 const LAYERS: &[&[&str]] = &[
-    &["planted", "log", "runtime", "text"],
+    &["planted", "log", "room", "runtime", "text"],
     &["types"],
     &[
         "console",

@@ -10,6 +10,7 @@
 //! features `tls`, `quic` and `rpc` add the addresses of those schemes; see [`transport::Network`].
 
 pub mod client;
+mod room;
 pub mod runtime;
 #[cfg(feature = "tls")]
 mod text;

@@ -9,6 +9,7 @@ pub use crate::client::greet::greet;
 pub use crate::client::members::{KnownMembers, LearnedServer};
 pub use crate::client::search::Search;
 pub use crate::debug_without_token;
+pub use crate::room::{NoRoom, Room, Taken};
 pub use crate::transport::by_scheme::ByScheme;
 pub use crate::transport::network::destination;
 pub use crate::transport::resolve::{STAGGER, dial_each};

@@ -205,6 +205,12 @@ pub const DEAD_LETTER_REASON_BYTES_MAX: usize = 256;
 pub const DEAD_LETTERS_PER_COMMAND_MAX: u64 = 1_000;
 /// Client connections per node. One more is refused with `overloaded` and closed.
 pub const SESSIONS_MAX: usize = 4096;
+/// The memory for the requests that a node is receiving or answering, on all ports. It is a quarter of
+/// `memory_bytes_max`, and at most this. Beyond it requests are refused with `overloaded`, or their connections
+/// are closed.
+pub const REQUESTS_BYTES_MAX: usize = 1 << 30;
+/// The least memory that a node has for requests. The largest publish request fits into it.
+pub const REQUESTS_BYTES_MIN: usize = 64 << 20;
 /// Admin requests of one user that other nodes have forwarded and the leader is executing. Further
 /// ones are refused with `overloaded`.
 pub const FORWARDED_PER_USER_MAX: usize = 64;

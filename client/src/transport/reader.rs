@@ -4,10 +4,13 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::frame::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader};
+use crate::room::{Room, Taken};
 
 /// The read size adapts between these bounds, so an idle connection uses little memory.
 const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
+/// A frame that is not larger, such as a full batch of small events, takes nothing of a [`Room`].
+const OWN_BYTES_MAX: usize = READ_BYTES_MAX + READ_BYTES_MIN;
 
 /// Splits a byte stream into frames, without copying bodies.
 #[derive(Debug)]
@@ -16,18 +19,25 @@ pub struct FrameReader<R> {
     buffer: BytesMut,
     frame_bytes_max: usize,
     read_bytes: usize,
+    room: Option<Taken>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Creates a reader that accepts bodies of up to `frame_bytes_max` bytes.
     pub fn new(inner: R, frame_bytes_max: usize) -> FrameReader<R> {
         let buffer = BytesMut::new();
-        FrameReader { inner, buffer, frame_bytes_max, read_bytes: READ_BYTES_MIN }
+        FrameReader { inner, buffer, frame_bytes_max, read_bytes: READ_BYTES_MIN, room: None }
     }
 
     /// Changes the limit for the frames that follow.
     pub fn set_frame_bytes_max(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;
+    }
+
+    /// Counts large frames towards `room` as they arrive. Reading fails when it is full.
+    #[doc(hidden)]
+    pub fn keep_to(&mut self, room: &Room) {
+        self.room = Some(room.enter());
     }
 
     /// The bytes that are buffered but not yet returned as frames.
@@ -82,6 +92,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Reads once. The buffer grows with recent traffic, never with an announced length.
     async fn fill(&mut self) -> Result<usize, FrameError> {
+        if let Some(room) = &mut self.room {
+            let beyond_own = self.buffer.len().saturating_sub(OWN_BYTES_MAX);
+            if beyond_own == 0 && room.bytes() > 0 {
+                // Otherwise the connection would keep the block of its largest frame.
+                self.buffer = BytesMut::from(&self.buffer[..]);
+            }
+            room.resize(beyond_own).map_err(std::io::Error::from)?;
+        }
         if self.buffer.capacity() - self.buffer.len() < self.read_bytes / 2 {
             self.buffer.reserve(self.read_bytes);
         }

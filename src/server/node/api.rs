@@ -93,7 +93,7 @@ pub fn run(context: &NodeContext, services: Arc<Services>) -> impl Future<Output
     };
     let (replica, admin) = (services.node.replica.clone(), services.admin_context.clone());
     let api = Api::new(api::Options {
-        network: network("http"),
+        network: network(api::NAME),
         sqs_network: network(api::sqs::NAME),
         sqs_account: context.settings.effective_sqs_account().into(),
         log: services.access.log.clone(),
@@ -103,6 +103,7 @@ pub fn run(context: &NodeContext, services: Arc<Services>) -> impl Future<Output
         check_released: Box::new(move || admin.check_released()),
         version_of_all: Box::new(move || replica.read(|machine| machine.level().version())),
         event_bytes_max: services.node.sessions.event_bytes_max,
+        room: services.room.clone(),
         connections_max: context.http_connections_max(),
         without_token: without_token(config),
         authenticator: Box::new(Tokens {

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aqueduct_client::unstable::Room;
 use bytesize::ByteSize;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -20,6 +21,7 @@ use crate::support::env::{TokioRuntime, memory};
 use crate::support::log::{info, warn};
 use crate::support::metrics::Sample;
 use crate::types::NodeId;
+use crate::types::limits::{REQUESTS_BYTES_MAX, REQUESTS_BYTES_MIN};
 
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
 /// The limit, and what holds the memory, are looked up once in this many measurements.
@@ -63,12 +65,13 @@ impl Handle {
     }
 }
 
-/// Runs until it is dropped.
+/// Runs until it is dropped. It also gives `room` its size.
 pub async fn measure(
     replica: Replica<TokioRuntime>,
     best_effort: Transient,
     credentials: Credentials,
     handle: Handle,
+    room: Room,
 ) {
     let mut threshold = None;
     let mut state = None;
@@ -76,7 +79,10 @@ pub async fn measure(
     for round in (0..REVIEW_EVERY).cycle() {
         if round == 0 {
             let set = credentials.settings().memory_bytes_max.map(|size| size.0);
-            threshold = set.or_else(memory::limit).and_then(threshold_of);
+            let limit = set.or_else(memory::limit);
+            threshold = limit.and_then(threshold_of);
+            let quarter = limit.filter(|limit| *limit > 0).unwrap_or(u64::MAX) / 4;
+            room.set_max((quarter.min(REQUESTS_BYTES_MAX as u64) as usize).max(REQUESTS_BYTES_MIN));
             replica.set_memory_threshold(threshold);
         }
         let mut used = memory::used().unwrap_or(0);

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use super::accept::{Connection, ConnectionHandler};
 use super::assembly::{Node, welcome};
 use super::pacing::{Direction, Pacers};
-use crate::adapters::http::sqs;
+use crate::adapters::http::{self, sqs};
 use crate::core::access::{Access, Client, Kind, Principal};
 use crate::core::consensus::{ClientRoute, Member, serve_peer};
 use crate::core::session;
@@ -24,7 +24,7 @@ use crate::transport::{ByteStream, Network, Stream, reunite, split};
 use crate::types::{ClusterId, Code, NodeId, Rejection, limits};
 use crate::wire::admin::{NodeReport, Role, SnapshotReport};
 use crate::wire::{ClientOrigin, Greeting, Service};
-use aqueduct_client::unstable::{RequestHandler, serve_requests};
+use aqueduct_client::unstable::{RequestHandler, Room, serve_requests};
 
 /// How long admin requests in progress may continue when the node stops.
 pub const ADMIN_GRACE: Duration = Duration::from_millis(300);
@@ -41,6 +41,8 @@ pub struct Services {
     /// Has [`limits::VERIFICATIONS_MAX`] permits.
     pub verifications: Semaphore,
     pub pacers: Pacers,
+    /// The memory for requests, which all ports share.
+    pub room: Room,
 }
 
 /// Open connections by kind.
@@ -198,7 +200,11 @@ impl Services {
         };
         let _counted = ConnectionGuard::of(&self.connections.sessions);
         let event_bytes_max = self.event_bytes_max(&connection);
-        let Connection { hello, reader, writer, from, .. } = connection;
+        let Connection { hello, mut reader, writer, from, adapter, .. } = connection;
+        // The events of this node's HTTP port have their room already.
+        if ![http::NAME, sqs::NAME].contains(&adapter) {
+            reader.keep_to(&self.room);
+        }
         let client = hello.name.clone();
         let caller = Some(session::Caller { registration, log: self.access.log.clone() });
         let session = self.node.serve_session((hello, reader, writer), caller, event_bytes_max);
@@ -233,7 +239,7 @@ impl Services {
             self.node.env.sleep(ADMIN_GRACE).await;
         };
         tokio::select! { biased;
-            () = run_admin_rpc(connection, handler) => {}
+            () = run_admin_rpc(connection, handler, self.room.clone()) => {}
             () = closed => {}
         }
     }
@@ -282,9 +288,10 @@ impl Services {
 pub(super) async fn run_admin_rpc<S: ByteStream>(
     connection: Connection<S>,
     handler: impl RequestHandler,
+    room: Room,
 ) {
     match reunite(connection.reader, connection.writer) {
-        Ok(stream) => serve_requests(Box::new(stream), Arc::new(handler)).await,
+        Ok(stream) => serve_requests(Box::new(stream), Arc::new(handler), room).await,
         Err(error) => debug!(from = connection.from, %error, "an admin connection was lost"),
     }
 }
@@ -296,6 +303,7 @@ pub struct UnavailableRouter {
     /// `None` if the data directory's identity is unreadable; then every connection is refused.
     pub identity: Option<Identity>,
     pub handler: UnavailableHandler,
+    room: Room,
 }
 
 impl ConnectionHandler for UnavailableRouter {
@@ -322,7 +330,7 @@ impl ConnectionHandler for UnavailableRouter {
                 welcome(&connection.hello, identity, false, 0, self.handler.report.protocol);
             let frame = Greeting::Welcome(welcome).encode().into();
             if connection.writer.write([frame]).await.is_ok() {
-                run_admin_rpc(connection, self.handler.clone()).await;
+                run_admin_rpc(connection, self.handler.clone(), self.room.clone()).await;
             }
         })
     }
@@ -354,5 +362,6 @@ pub fn unavailable_router(
         protocol,
         snapshots: SnapshotReport::default(),
     };
-    UnavailableRouter { identity, handler: UnavailableHandler { report, reason } }
+    let room = Room::new(limits::REQUESTS_BYTES_MIN);
+    UnavailableRouter { identity, handler: UnavailableHandler { report, reason }, room }
 }

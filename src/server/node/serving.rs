@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aqueduct_client::unstable::Room;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -221,6 +222,7 @@ impl RunningNode {
             access: access.clone(),
             verifications: Semaphore::new(limits::VERIFICATIONS_MAX),
             pacers: Default::default(),
+            room: Room::new(limits::REQUESTS_BYTES_MIN),
         });
         seed_peers.extend(context.configured_peers());
         Ok(RunningNode { services, replica, member, seed_peers, health, fresh, is_first_start })
@@ -336,6 +338,7 @@ impl RunningNode {
             self.services.node.sessions.cluster.transient(),
             context.ports.credentials.clone(),
             self.health.memory(),
+            self.services.room.clone(),
         )
     }
 

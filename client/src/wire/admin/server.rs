@@ -9,7 +9,8 @@ use tarpc::ServerError;
 use tarpc::context::Context;
 use tarpc::server::{BaseChannel, Channel, Serve};
 
-use super::{AdminServiceRequest, AdminServiceResponse, server_transport};
+use super::{AdminServiceRequest, AdminServiceResponse, Received, server_transport};
+use crate::room::Room;
 use crate::types::{Code, Rejection, limits};
 
 /// Answers admin requests of any operation.
@@ -29,11 +30,14 @@ impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> AdminStream
 
 /// Serves a connection whose handshake is done, until it closes. Up to
 /// [`limits::ADMIN_REQUESTS_MAX`] requests run at a time, and each is answered when it finishes.
+/// They count towards `room` until then.
 pub fn serve_requests(
     stream: Box<dyn AdminStream>,
     handler: Arc<dyn RequestHandler>,
+    room: Room,
 ) -> BoxFuture<'static, ()> {
-    let requests = BaseChannel::with_defaults(server_transport(stream)).execute(Server(handler));
+    let requests =
+        BaseChannel::with_defaults(server_transport(stream, room)).execute(Server(handler));
     Box::pin(requests.for_each_concurrent(limits::ADMIN_REQUESTS_MAX, std::convert::identity))
 }
 
@@ -47,14 +51,19 @@ pub fn mismatched_response() -> Rejection {
 struct Server(Arc<dyn RequestHandler>);
 
 impl Serve for Server {
-    type Req = AdminServiceRequest;
+    type Req = Received;
     type Resp = AdminServiceResponse;
 
     async fn serve(
         self,
         context: Context,
-        request: AdminServiceRequest,
+        received: Received,
     ) -> Result<AdminServiceResponse, ServerError> {
+        let Received { request, room: _until_answered } = received;
+        let request = match request {
+            Ok(request) => *request,
+            Err(refusal) => return Ok(*refusal),
+        };
         let operation = request.operation();
         let response = self.0.handle(context, request).await;
         Ok(response.unwrap_or_else(|rejection| operation.reject(rejection)))

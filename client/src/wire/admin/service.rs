@@ -68,7 +68,7 @@ macro_rules! service {
         }
 
         /// An admin operation without its arguments or result.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
         pub(super) enum Operation {
             $($variant,)*
         }

@@ -14,6 +14,8 @@
 //! Short ones overtake them at both ends, or the client would miss the answers to its probes and
 //! take the node for hung.
 
+mod requests;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::pin::Pin;
@@ -25,14 +27,16 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use futures::{Sink, SinkExt, Stream, StreamExt, TryStreamExt, future, sink, stream};
+use futures::{Sink, SinkExt, Stream, StreamExt, sink, stream};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tarpc::{ClientMessage, Request, Response, Transport, trace};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio_util::codec::{Encoder, FramedRead, FramedWrite, LengthDelimitedCodec};
 
+pub(crate) use self::requests::Received;
 use super::{AdminServiceRequest, AdminServiceResponse};
+use crate::room::{Room, Taken};
 use crate::types::{Code, Rejection, limits};
 use crate::wire::PROTOCOL_VERSION;
 
@@ -72,7 +76,8 @@ where
 /// The server's tarpc transport over a stream whose handshake is done.
 pub fn server_transport<S>(
     stream: S,
-) -> impl Transport<Reply, ClientRequest, TransportError = io::Error> + Send + 'static
+    room: Room,
+) -> impl Transport<Reply, ClientMessage<Received>, TransportError = io::Error> + Send + 'static
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
@@ -80,8 +85,14 @@ where
     let paged = PagedRequests::default();
     let protocol = Arc::new(AtomicU16::new(0));
     let noted = (paged.clone(), protocol.clone());
-    let requests = FramedRead::new(reader, frames())
-        .and_then(move |frame| future::ready(decode_request(&frame, &noted.0, &noted.1)));
+    let requests = stream::try_unfold(BufReader::new(reader), move |mut reader| {
+        let (mut taken, (paged, protocol)) = (room.enter(), noted.clone());
+        async move {
+            let text = requests::read(&mut reader, &mut taken).await?;
+            let request = text.map(|text| decode_request(&text, taken, &paged, &protocol));
+            io::Result::Ok(request.transpose()?.map(|request| (request, reader)))
+        }
+    });
     let out = Box::pin(sink::unfold(FramedWrite::new(writer, frames()), |mut out, reply| async {
         write_reply(&mut out, reply).await.map(|()| out)
     }));
@@ -159,11 +170,17 @@ impl PagedRequests {
 
 fn decode_request(
     frame: &[u8],
+    mut room: Taken,
     paged: &PagedRequests,
     client_protocol: &AtomicU16,
-) -> io::Result<ClientRequest> {
+) -> io::Result<ClientMessage<Received>> {
+    if let Some((id, refusal)) = requests::admit(frame, &mut room)? {
+        let message = Received { request: Err(Box::new(refusal)), room };
+        let context = tarpc::context::current();
+        return Ok(ClientMessage::Request(Request { context, id, message }));
+    }
     let mut paged = paged.lock();
-    Ok(match serde_json::from_slice(frame)? {
+    Ok(match requests::parse::<WireRequest>(frame)? {
         WireRequest::Request { context: sent, id, message, pages, protocol } => {
             client_protocol.store(protocol, Ordering::Relaxed);
             if pages {
@@ -177,7 +194,11 @@ fn decode_request(
             let mut context = tarpc::context::current();
             context.deadline = Instant::now() + sent.deadline.min(longest);
             context.trace_context = sent.trace_context;
-            ClientMessage::Request(Request { context, id, message: *message })
+            ClientMessage::Request(Request {
+                context,
+                id,
+                message: Received { request: Ok(message), room },
+            })
         }
         WireRequest::Cancel { trace_context, request_id } => {
             paged.remove(&request_id);

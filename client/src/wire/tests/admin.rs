@@ -226,9 +226,10 @@ fn quality_is_told_in_names_and_words() {
 #[tokio::test]
 async fn questions_travel_over_a_stream() {
     let (near, far) = duplex(4096);
-    let server = BaseChannel::with_defaults(server_transport(far)).execute(serve(
-        async |_, request: AdminServiceRequest| {
-            Ok(match request {
+    let transport = server_transport(far, crate::room::Room::new(1 << 20));
+    let server = BaseChannel::with_defaults(transport).execute(serve(
+        async |_, received: crate::wire::admin::Received| {
+            Ok(match *received.request.ok().unwrap() {
                 AdminServiceRequest::Status { stale: true } => {
                     AdminServiceResponse::Status(Ok(status()))
                 }

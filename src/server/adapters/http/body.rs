@@ -1,20 +1,21 @@
 //! Reads the body of a request within the limits of size, time and memory.
 
-use std::sync::Arc;
-
+use aqueduct_client::unstable::{JsonSize, NoRoom, Taken};
 use axum::http::{HeaderMap, StatusCode};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Api, ApiError, coding, limits};
 
-/// The bytes of a request's body. They count towards [`limits::BODIES_BYTES_MAX`] until this is dropped.
+/// What a route makes of one value of a body, such as the result for a token, or the refusal of it.
+const RESULT_BYTES: usize = 256;
+
+/// The bytes of a request's body, and the room for them or for what is made of them.
 pub struct Body {
     pub bytes: Bytes,
-    room: Option<OwnedSemaphorePermit>,
+    pub room: Taken,
 }
 
 impl Body {
@@ -30,15 +31,16 @@ impl Body {
         if body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large("body", bytes_max));
         }
-        let (mut read, mut joined) = (Body { bytes: Bytes::new(), room: None }, BytesMut::new());
+        let (mut read, mut joined) =
+            (Body { bytes: Bytes::new(), room: api.options().room.enter() }, BytesMut::new());
         let deadline = Instant::now() + limits::BODY_TIME_MAX;
         while let Some(piece) = next_piece(&mut body, deadline).await? {
             if read.bytes.len() + joined.len() + piece.len() > bytes_max {
                 return Err(too_large("body", bytes_max));
             }
-            let is_first = read.room.is_none();
+            let is_first = read.room.bytes() == 0;
             // Room is taken as bytes arrive, so that an announced length reserves nothing.
-            read.take_room(&api.0.body_bytes, piece.len())?;
+            read.room.resize(read.room.bytes() + piece.len())?;
             if is_first {
                 read.bytes = piece;
             } else {
@@ -53,26 +55,40 @@ impl Body {
             return Ok(read);
         }
         // A crafted body takes seconds to unpack, which must not hold up the runtime's thread.
-        let (turn, all) = (api.0.unpacking.turn().await, api.0.body_bytes.clone());
-        turn.run(move || (0..layers).try_fold(read, |body, _| body.unpacked(bytes_max, &all))).await
+        let turn = api.0.unpacking.turn().await;
+        turn.run(move || (0..layers).try_fold(read, |body, _| body.unpacked(bytes_max))).await
     }
 
-    fn unpacked(mut self, bytes_max: usize, all: &Arc<Semaphore>) -> Result<Body, ApiError> {
+    fn unpacked(mut self, bytes_max: usize) -> Result<Body, ApiError> {
         let packed = std::mem::take(&mut self.bytes);
-        let unpacked = coding::unpack(&packed, &mut |length, piece| match length > bytes_max {
+        let unpacked = coding::unpack(&packed, &mut |length| match length > bytes_max {
             true => Err(too_large("unpacked body", bytes_max)),
-            false => self.take_room(all, piece),
+            false => self.room.resize(packed.len() + length).map_err(ApiError::from),
         })?;
+        self.room.resize(unpacked.len())?;
         Ok(Body { bytes: unpacked.into(), ..self })
     }
 
-    fn take_room(&mut self, all: &Arc<Semaphore>, bytes: usize) -> Result<(), ApiError> {
-        let more = all.clone().try_acquire_many_owned(bytes as u32).map_err(|_| no_room())?;
-        match &mut self.room {
-            Some(room) => room.merge(more),
-            None => self.room = Some(more),
+    /// Has `parse` read the body as JSON, if there is room for its values. Returns them with that room.
+    ///
+    /// `parse` must build nothing of what is inside more than `depth_max` lists and objects.
+    pub fn into_json<T, E: From<ApiError>>(
+        self,
+        depth_max: usize,
+        parse: impl FnOnce(&[u8]) -> Result<T, E>,
+    ) -> Result<(T, Taken), E> {
+        let Body { bytes, mut room } = self;
+        let size = JsonSize::to_depth(&bytes, depth_max);
+        if size.values > limits::JSON_VALUES_MAX {
+            let (values, max) = (size.values, limits::JSON_VALUES_MAX);
+            let message = format!("the body has {values} JSON values, and the limit is {max}");
+            return Err(ApiError::malformed(message).hint("send less in one request").into());
         }
-        Ok(())
+        let parsed_bytes = bytes.len() + size.value_bytes() + size.values * RESULT_BYTES;
+        room.resize(bytes.len() + parsed_bytes + size.error_bytes()).map_err(ApiError::from)?;
+        let parsed = parse(&bytes)?;
+        room.resize(parsed_bytes).map_err(ApiError::from)?;
+        Ok((parsed, room))
     }
 }
 
@@ -99,7 +115,16 @@ fn too_large(what: &str, bytes_max: usize) -> ApiError {
         .hint("send less in one request")
 }
 
-fn no_room() -> ApiError {
-    let message = format!("this node holds {} bytes of requests", limits::BODIES_BYTES_MAX);
-    ApiError::overloaded(StatusCode::SERVICE_UNAVAILABLE, message).hint("try again")
+impl From<NoRoom> for ApiError {
+    fn from(why: NoRoom) -> ApiError {
+        let error = match why {
+            NoRoom::Busy { .. } => {
+                ApiError::overloaded(StatusCode::SERVICE_UNAVAILABLE, why.to_string())
+            }
+            NoRoom::TooLarge { .. } => {
+                ApiError::malformed(why.to_string()).status(StatusCode::PAYLOAD_TOO_LARGE)
+            }
+        };
+        error.hint(why.hint())
+    }
 }

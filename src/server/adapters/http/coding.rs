@@ -46,16 +46,16 @@ fn unsupported(header: &str, coding: &str) -> ApiError {
         )
 }
 
-/// Unpacks gzip. `admit` gets the length so far and that of its last piece, and may refuse. Blocks.
+/// Unpacks gzip. `admit` gets the length so far, and may refuse. Blocks.
 pub fn unpack(
     packed: &[u8],
-    admit: &mut dyn FnMut(usize, usize) -> Result<(), ApiError>,
+    admit: &mut dyn FnMut(usize) -> Result<(), ApiError>,
 ) -> Result<Vec<u8>, ApiError> {
     let (mut decoder, mut unpacked) = (MultiGzDecoder::new(packed), Vec::new());
     loop {
         match (&mut decoder).take(PIECE_BYTES).read_to_end(&mut unpacked) {
             Ok(0) => return Ok(unpacked),
-            Ok(piece) => admit(unpacked.len(), piece)?,
+            Ok(_) => admit(unpacked.len())?,
             Err(error) => {
                 return Err(ApiError::malformed(format!("the body is not valid gzip: {error}"))
                     .hint(

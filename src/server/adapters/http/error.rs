@@ -1,5 +1,6 @@
 //! [`ApiError`]: a refused or failed request as a status code and a JSON body.
 
+use aqueduct_client::unstable::shortened;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -53,7 +54,7 @@ impl ApiError {
         ApiError {
             status,
             code,
-            message: message.into(),
+            message: shortened(message.into()),
             hint: String::new(),
             retryable,
             version: None,

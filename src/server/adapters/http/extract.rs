@@ -2,7 +2,9 @@
 
 use std::error::Error;
 use std::fmt::Display;
+use std::sync::Arc;
 
+use aqueduct_client::unstable::shortened;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::header::ACCEPT;
@@ -16,7 +18,7 @@ use utoipa::IntoParams;
 use super::body::Body;
 use super::error::json_response;
 use super::warning::Warnings;
-use super::{Api, ApiError, limits, query};
+use super::{Api, ApiError, Peer, limits, query};
 
 /// The parameters in a request's path.
 pub struct Path<T>(pub T);
@@ -82,7 +84,11 @@ impl<T: DeserializeOwned> FromRequest<Api> for Json<T> {
     async fn from_request(request: Request, api: &Api) -> Result<Json<T>, ApiError> {
         let (head, body) = request.into_parts();
         let body = Body::read(&head.headers, body, limits::JSON_BYTES_MAX, api).await?;
-        parse_json(&body.bytes).map(Json)
+        let (parsed, room) = body.into_json(usize::MAX, parse_json::<T>)?;
+        if let Some(peer) = head.extensions.get::<Arc<Peer>>() {
+            peer.keep_room(Some(room));
+        }
+        Ok(Json(parsed))
     }
 }
 
@@ -109,10 +115,11 @@ fn json_object(body: &[u8]) -> Result<&[u8], ApiError> {
 }
 
 fn not_understood(error: serde_json::Error) -> ApiError {
+    let why = shortened(&error);
     match error.is_data() {
-        true => ApiError::malformed(format!("the body is not valid: {error}"))
+        true => ApiError::malformed(format!("the body is not valid: {why}"))
             .hint("/v1/openapi.json describes the body of each route"),
-        false => ApiError::malformed(format!("the body is not JSON: {error}"))
+        false => ApiError::malformed(format!("the body is not JSON: {why}"))
             .hint("send a JSON object in UTF-8; in a shell, put it in single quotes"),
     }
 }

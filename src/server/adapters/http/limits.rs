@@ -11,8 +11,9 @@ pub const HEAD_BYTES_MAX: usize = 64 << 10;
 pub const BODY_BYTES_MAX: usize = 16 << 20;
 /// The body of any other request. Beyond it the answer is 413.
 pub const JSON_BYTES_MAX: usize = 1 << 20;
-/// All request bodies that a node has in memory. Beyond it the answer is 503.
-pub const BODIES_BYTES_MAX: usize = 256 << 20;
+/// The items and members of all lists and objects in a JSON body. Those in the events of a publish or a
+/// transaction do not count. Beyond it the answer is 400.
+pub const JSON_VALUES_MAX: usize = 32_768;
 /// The longest pause within a body. After it the answer is 408.
 pub const BODY_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The time for a whole body. After it the answer is 408.

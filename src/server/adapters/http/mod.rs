@@ -56,12 +56,13 @@ mod warning;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use aqueduct_client::unstable::Room;
 use axum::Router;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tower_service::Service;
 use utoipa_axum::router::OpenApiRouter;
 
@@ -79,6 +80,8 @@ use crate::support::env::OneAtATime;
 use crate::transport::Network;
 use crate::types::{ClusterId, Code, Rejection, TokenDigest};
 
+/// The adapter's name in logs and listings.
+pub const NAME: &str = "http";
 /// The interval at which accounts are compared with the replicated users.
 const REVIEW_EVERY: Duration = Duration::from_millis(200);
 
@@ -122,6 +125,8 @@ pub struct Options {
     pub version_of_all: Box<dyn Fn() -> u16 + Send + Sync>,
     /// The node's limit on the size of one event.
     pub event_bytes_max: usize,
+    /// The node's memory for requests.
+    pub room: Room,
     /// Limit on connections that have been authenticated.
     pub connections_max: usize,
     /// Whom the node serves while it has no client token.
@@ -149,8 +154,6 @@ struct Shared {
     sqs_accounts: Accounts,
     long_answers: OneAtATime,
     unpacking: OneAtATime,
-    /// A permit for each byte of request bodies that may be in memory.
-    body_bytes: Arc<Semaphore>,
     /// Turns true when the node stops. Each request in progress has a receiver.
     stopping: watch::Sender<bool>,
     /// Each poll has a receiver until it has answered with its events, or given them back.
@@ -181,11 +184,10 @@ impl Api {
     pub fn new(options: Options) -> Api {
         let options = Arc::new(options);
         Api(Arc::new(Shared {
-            accounts: Accounts::new(options.clone(), "http", options.network.clone()),
+            accounts: Accounts::new(options.clone(), NAME, options.network.clone()),
             sqs_accounts: Accounts::new(options.clone(), sqs::NAME, options.sqs_network.clone()),
             long_answers: OneAtATime::default(),
             unpacking: OneAtATime::default(),
-            body_bytes: Arc::new(Semaphore::new(limits::BODIES_BYTES_MAX)),
             stopping: watch::Sender::new(false),
             polls: watch::Sender::new(()),
             state: accounts::StateMap::default(),
@@ -238,8 +240,10 @@ impl Routes {
 
     /// Answers one request of the connection `peer`.
     pub async fn answer(&self, mut request: Request, peer: Arc<Peer>) -> Response {
-        request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(peer.clone());
         let Ok(response) = self.router.clone().call(request).await;
+        // A request that is dropped ends its connection, and with it `peer`.
+        peer.keep_room(None);
         response
     }
 }

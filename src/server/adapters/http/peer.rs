@@ -2,8 +2,10 @@
 
 use std::sync::OnceLock;
 
+use aqueduct_client::unstable::Taken;
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, StatusCode};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, SetOnce};
 
 use super::ApiError;
@@ -19,11 +21,23 @@ pub struct Peer {
     place: OnceLock<Registration>,
     admission: Notify,
     input_ended: SetOnce<()>,
+    room: Mutex<Option<Taken>>,
 }
 
 impl Peer {
     pub fn new(addr: String) -> Peer {
-        Peer { addr, place: OnceLock::new(), admission: Notify::new(), input_ended: SetOnce::new() }
+        Peer {
+            addr,
+            place: OnceLock::new(),
+            admission: Notify::new(),
+            input_ended: SetOnce::new(),
+            room: Mutex::default(),
+        }
+    }
+
+    /// Keeps the room of the request in progress, whose handler has only the parsed body.
+    pub(super) fn keep_room(&self, room: Option<Taken>) {
+        *self.room.lock() = room;
     }
 
     pub fn is_admitted(&self) -> bool {

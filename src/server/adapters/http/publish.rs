@@ -39,7 +39,7 @@ use super::extract::Path;
 use super::warning::Warnings;
 use super::{Api, ApiError, Caller, EventsCaller, limits};
 use crate::core::access::Need;
-use crate::types::{Name, Right};
+use crate::types::{EventBytes, Name, Right};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::new()
@@ -144,20 +144,23 @@ async fn publish_as(
         Mode::Plain | Mode::Binary => event_bytes_max,
         Mode::Structured | Mode::Batch => limits::BODY_BYTES_MAX,
     };
-    // The events replace the body in memory, so its room stays taken until they are answered.
     let body = Body::read(&head.headers, body, body_bytes_max, caller.api()).await;
-    let mut body = body.map_err(|error| {
+    let Body { bytes, mut room } = body.map_err(|error| {
         if error.status == StatusCode::PAYLOAD_TOO_LARGE && body_bytes_max == event_bytes_max {
             error.hint("publish a reference to the data, or raise the nodes' event_bytes_max")
         } else {
             error
         }
     })?;
-    let (bytes, mut warnings) = (std::mem::take(&mut body.bytes), Warnings::default());
+    let mut warnings = Warnings::default();
     let options = Options::parse(&head, &mut warnings)?;
     let expect = options.expect;
     let has_foreign_id = options.attributes.id_header.is_some();
+    // The body, the events that are parsed from it, and their encoding.
+    room.resize(3 * bytes.len())?;
     let events = events::read(mode, (&head, options, bytes), event_bytes_max, &mut warnings)?;
+    // They stay until they are answered. With the attributes of the query, they can be far larger than the body.
+    room.resize(events.iter().map(EventBytes::len).sum())?;
     if let Some(version) = expect {
         // Boxed, so that it does not add to the size of every request.
         return Box::pin(expect::publish(&caller, &channel, &events, version, warnings)).await;

@@ -1,5 +1,6 @@
 //! This transport against itself, and against tarpc's own, which knows no pages.
 
+use futures::future;
 use serde_json::{Value, json};
 use tarpc::context;
 use tarpc::server::{BaseChannel, Channel, serve};
@@ -43,9 +44,13 @@ fn unpaged<In: for<'de> Deserialize<'de>, Out: Serialize>(
 }
 
 /// Refuses `whoami`, and answers every other request with a list of about `bytes` bytes.
-fn spawn_server(transport: impl Transport<Reply, ClientRequest> + Send + 'static, bytes: usize) {
-    let answers = BaseChannel::with_defaults(transport).execute(serve(move |_, request| {
-        future::ok(match request {
+fn spawn_server<R: tarpc::RequestName + Send + Sync + 'static>(
+    transport: impl Transport<Reply, ClientMessage<R>> + Send + 'static,
+    open: fn(R) -> AdminServiceRequest,
+    bytes: usize,
+) {
+    let answers = BaseChannel::with_defaults(transport).execute(serve(move |_, request: R| {
+        future::ok(match open(request) {
             AdminServiceRequest::Clusters {} => AdminServiceResponse::Clusters(Ok(clusters(bytes))),
             AdminServiceRequest::Whoami {} => {
                 AdminServiceResponse::Whoami(Err(Rejection::new(Code::NotAllowed, "short")))
@@ -56,11 +61,16 @@ fn spawn_server(transport: impl Transport<Reply, ClientRequest> + Send + 'static
     tokio::spawn(answers.for_each_concurrent(None, |answer| answer));
 }
 
+fn spawn_paging_server(stream: DuplexStream, bytes: usize) {
+    let transport = server_transport(stream, Room::new(limits::REQUESTS_BYTES_MIN));
+    spawn_server::<Received>(transport, |received| *received.request.ok().unwrap(), bytes);
+}
+
 fn connect(client_pages: bool, server_pages: bool, bytes: usize) -> AdminServiceClient {
     let (near, far) = duplex(64 << 10);
     match server_pages {
-        true => spawn_server(server_transport(far), bytes),
-        false => spawn_server(unpaged(far), bytes),
+        true => spawn_paging_server(far, bytes),
+        false => spawn_server::<AdminServiceRequest>(unpaged(far), |request| request, bytes),
     }
     match client_pages {
         true => AdminServiceClient::new(Default::default(), client_transport(near)).spawn(),
@@ -110,7 +120,7 @@ async fn a_client_without_pages_is_told_that_an_answer_is_too_large() {
 async fn a_deadline_of_any_length_is_served() {
     for secs in [99_999_999, u64::MAX] {
         let (near, far) = duplex(4096);
-        spawn_server(server_transport(far), 10);
+        spawn_paging_server(far, 10);
         let mut client = unpaged::<Value, Value>(near);
         let context = json!({
             "deadline": {"secs": secs, "nanos": 0},

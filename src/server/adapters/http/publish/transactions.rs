@@ -24,10 +24,13 @@ use crate::adapters::http::warning::Warnings;
 use crate::adapters::http::{Api, ApiError, Caller, limits};
 use crate::client::{Transaction, TransactionError};
 use crate::core::access::Need;
+use crate::types::limits::TRANSACTION_BYTES_MAX;
 use crate::types::{Event, Name, Right, TransactionItem};
 use crate::wire::Transact;
 
 const ID_BYTES_MAX: usize = 256;
+/// An event lies in an item of a list of the request, and is kept as text.
+const EVENT_DEPTH: usize = 3;
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::new().routes(routes!(transact))
@@ -101,9 +104,12 @@ struct TransactionFailed {
 )]
 async fn transact(caller: Caller, request: Request) -> Result<Response, TransactionFailed> {
     let (head, body) = request.into_parts();
-    // The events replace the body in memory, so its room stays taken until they are answered.
-    let mut body = Body::read(&head.headers, body, limits::BODY_BYTES_MAX, caller.api()).await?;
-    let TransactionRequest { id, ack, publish } = parse_json(&std::mem::take(&mut body.bytes))?;
+    let body = Body::read(&head.headers, body, limits::BODY_BYTES_MAX, caller.api()).await?;
+    let (request, mut room) = body.into_json(EVENT_DEPTH, parse_json::<TransactionRequest>)?;
+    // The client encodes the events into a frame, and the session receives a copy of that.
+    room.resize(room.bytes() + 2 * room.bytes().min(TRANSACTION_BYTES_MAX))
+        .map_err(ApiError::from)?;
+    let TransactionRequest { id, ack, publish } = request;
     Transact::check_counts(ack.len(), publish.len()).map_err(ApiError::from)?;
     let has_id = id.is_some();
     let mut transaction = begin(id)?;

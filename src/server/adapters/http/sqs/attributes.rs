@@ -114,13 +114,13 @@ fn normalize(domain: Domain, text: &str, default: &str) -> std::result::Result<S
             word.map(|word| word.to_string()).ok_or(format!("Use {}", words.join(" or ")))
         }
         Domain::Policy if text.trim().is_empty() => Ok(String::new()),
-        Domain::Policy => match serde_json::from_str(text) {
-            Ok(Value::Object(members)) if members.is_empty() => Ok(String::new()),
-            Ok(policy) if denies(&policy) => Err(
+        Domain::Policy => match fitting_policy(text) {
+            Some(Value::Object(members)) if members.is_empty() => Ok(String::new()),
+            Some(policy) if denies(&policy) => Err(
                 "Aqueduct does not enforce a policy, so it takes none with the effect Deny. Give users only the rights that they need"
                     .into(),
             ),
-            Ok(Value::Object(_)) if text.len() <= POLICY_BYTES_MAX => Ok(text.into()),
+            Some(Value::Object(_)) => Ok(text.into()),
             _ => Err(format!("Use a JSON object of at most {POLICY_BYTES_MAX} bytes")),
         },
         Domain::Unencrypted if text.trim().eq_ignore_ascii_case(default) => Ok(default.into()),
@@ -128,6 +128,11 @@ fn normalize(domain: Domain, text: &str, default: &str) -> std::result::Result<S
             Err("Aqueduct does not encrypt what it stores. Encrypt the volumes of its nodes".into())
         }
     }
+}
+
+/// The length comes first, because the parsed value can be a hundred times as large.
+fn fitting_policy(text: &str) -> Option<Value> {
+    serde_json::from_str(Some(text).filter(|text| text.len() <= POLICY_BYTES_MAX)?).ok()
 }
 
 /// A redrive policy.

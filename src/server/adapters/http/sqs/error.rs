@@ -2,6 +2,7 @@
 //!
 //! Where programs are known to compare the text of a message, it is the one that SQS sends.
 
+use aqueduct_client::unstable::shortened;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
@@ -65,7 +66,7 @@ kinds! {
 
 impl Kind {
     pub fn says(self, message: impl Into<String>) -> Error {
-        Error { kind: self, message: message.into() }
+        Error { kind: self, message: shortened(message.into()) }
     }
 
     /// The code in the query protocol, and in the results of a batch.

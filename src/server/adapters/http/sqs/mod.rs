@@ -34,6 +34,7 @@ mod tags;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use aqueduct_client::unstable::shortened;
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use axum::http::request::Parts;
@@ -122,10 +123,10 @@ pub async fn answer(api: &Api, request: Request, peer: &Arc<Peer>, is_plain: boo
             Call { caller, origin: origin(&parts.headers, is_plain), region, request_id, trace };
         let action =
             header(&parts.headers, TARGET).and_then(|target| target.strip_prefix(TARGET_PREFIX));
-        begin(action.unwrap_or_default(), call, &body.bytes)
+        body.into_json(usize::MAX, |json| begin(action.unwrap_or_default(), call, json))
     });
     let answered = match begun.await {
-        Ok(action) => action.await,
+        Ok((action, _room)) => action.await,
         Err(error) => Err(error),
     };
     match answered {
@@ -175,7 +176,7 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
             return Kind::MessageContents
                 .says("A text has half of a surrogate pair. Send whole characters.");
         }
-        Kind::InvalidValue.says(format!("The parameters cannot be read: {why}."))
+        Kind::InvalidValue.says(format!("The parameters cannot be read: {}.", shortened(why)))
     })
 }
 
