@@ -42,6 +42,8 @@ struct EraseRequest {
 /// An erasure in steps that is not complete.
 #[derive(Serialize, ToSchema)]
 struct ErasureUnfinished {
+    /// Whether the events are only counted.
+    dry_run: bool,
     /// What the next request must have.
     resume: String,
 }
@@ -84,7 +86,10 @@ async fn erase_events(
             (_, Some(next)) if in_steps => {
                 let resume =
                     BASE64_STANDARD.encode(serde_json::to_vec(&(id, next)).unwrap_or_default());
-                return Ok(json_response(StatusCode::ACCEPTED, &ErasureUnfinished { resume }));
+                return Ok(json_response(
+                    StatusCode::ACCEPTED,
+                    &ErasureUnfinished { dry_run, resume },
+                ));
             }
             (_, Some(next)) => stage = next,
         }
