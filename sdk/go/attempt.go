@@ -73,7 +73,7 @@ func (w *worker) process(t *task) {
 	limit := int(w.maxDeliveries.Load())
 	mayBeDead := v.action == "give_up" || v.action == "nack" && limit > 0 && t.Delivery >= limit
 	if w.settle(t, v) && mayBeDead && t.results != nil {
-		t.results.storeFailure(Accepted{Channel: w.channel, ID: id, Seq: t.Seq})
+		t.results.storeFailure(Accepted{Channel: w.channel, ID: id, Seq: t.Seq}, t.key())
 	}
 }
 

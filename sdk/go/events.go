@@ -174,6 +174,12 @@ func (l *listed) eventOrNil() *Event {
 	return &event
 }
 
+// key reads only the event's key.
+func (l *listed) key() (key string) {
+	_ = json.Unmarshal(l.Event["partitionkey"], &key) // Most events have none.
+	return key
+}
+
 func (e *Event) attribute(name string) string {
 	text, _ := e.Attributes[name].(string)
 	return text

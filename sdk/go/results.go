@@ -103,13 +103,14 @@ func (r *resultWriter) close() {
 	r.tasks.Wait()
 }
 
-func (r *resultWriter) encode(ctx context.Context, eventType string, job Accepted, value any) (event []byte, err error) {
+func (r *resultWriter) encode(ctx context.Context, eventType string, job Accepted, key string, value any) (event []byte, err error) {
 	defer func() {
 		if value := recover(); value != nil { // A value's MarshalJSON is the user's code.
 			err = fmt.Errorf("panic: %v", value)
 		}
 	}()
-	o := &PublishOptions{Type: eventType, Subject: job.ID}
+	// By the key, an erasure finds the event after its job has left the history.
+	o := &PublishOptions{Type: eventType, Subject: job.ID, Key: key}
 	o.Attributes = object{"aqueductjob": fmt.Sprintf("%s/%d", job.Channel, job.Seq)}
 	if eventType == progressType {
 		o.Subject += ".progress"
@@ -147,7 +148,8 @@ func (w *worker) progressOf(t *task, out *output) func(any) {
 		}
 	}
 	return func(value any) {
-		event, err := r.encode(t.ctx, progressType, Accepted{Channel: w.channel, ID: t.event().ID, Seq: t.Seq}, value)
+		job := t.event()
+		event, err := r.encode(t.ctx, progressType, Accepted{Channel: w.channel, ID: job.ID, Seq: t.Seq}, job.Key, value)
 		if err != nil {
 			r.client.warn("the progress of a job is dropped", "error", err)
 			return
@@ -163,7 +165,7 @@ func (w *worker) progressOf(t *task, out *output) func(any) {
 }
 
 // storeFailure asks the cluster whether the job has failed for good, since a snooze is a delivery too.
-func (r *resultWriter) storeFailure(job Accepted) {
+func (r *resultWriter) storeFailure(job Accepted, key string) {
 	r.background(func() {
 		r.explains <- struct{}{}
 		defer func() { <-r.explains }()
@@ -175,7 +177,7 @@ func (r *resultWriter) storeFailure(job Accepted) {
 			f, e = r.client.explain(ctx, job)
 		}
 		if reason, hasFailed := f.failure(); hasFailed {
-			event, _ := r.encode(ctx, failureType, job, object{"reason": reason})
+			event, _ := r.encode(ctx, failureType, job, key, object{"reason": reason})
 			e = r.client.offer(ctx, r.channel, event)
 		}
 		if e != nil {

@@ -23,13 +23,13 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 	unstorable := func(err error) []byte {
 		w.client.log.Error("a job is done, but its result could not be stored", w.fields(t, "error", err)...)
 		reason := asReason(fmt.Errorf("the result could not be stored: %w", err))
-		event, _ := t.results.encode(t.ctx, failureType, job, object{"reason": reason})
+		event, _ := t.results.encode(t.ctx, failureType, job, t.key(), object{"reason": reason})
 		return addressed(t.results.channel, event)
 	}
 	if t.results != nil && len(out.events) == eventsMax {
 		return w.backOff(t, errors.New("a job with a result can publish at most 999 events; split it"))
 	} else if t.results != nil {
-		event, err := t.results.encode(t.ctx, resultType, job, out.result)
+		event, err := t.results.encode(t.ctx, resultType, job, t.key(), out.result)
 		if err == nil && out.bytes+len(event) > requestBytesMax {
 			err = errors.New("a job's result and events can have at most 16 MiB")
 		}

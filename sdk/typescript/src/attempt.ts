@@ -11,6 +11,7 @@ import type { Verdict } from "./leases.js";
 import type { JobFields, Log } from "./log.js";
 import { isFull, type Failure } from "./outcomes.js";
 import type { Progress } from "./progress.js";
+import type { KeyedJob } from "./result-writer.js";
 import { verdictFor, type Ending } from "./rules.js";
 import { inSentryScope, reportToSentry } from "./sentry.js";
 import type { Task } from "./source.js";
@@ -65,6 +66,7 @@ export class Attempt {
   readonly #job: Job;
   readonly #close: () => string[];
   readonly #fields: JobFields;
+  readonly #keyed: KeyedJob;
   readonly #name: string;
   #progress?: Progress;
   #isOver = false;
@@ -85,6 +87,7 @@ export class Attempt {
       attempt: job.delivery,
       seq: job.seq,
     };
+    this.#keyed = { ...this.#fields, key: job.key };
     this.#name = `delivery ${job.delivery} of event ${job.seq}`;
     equip(job, "progress", (value) => this.#noteProgress(value));
   }
@@ -124,7 +127,7 @@ export class Attempt {
     const isSettled = await source.leases.settle(pulled, verdict);
     const mayBeDead =
       verdict.action === "give_up" || (verdict.action !== "ack" && pulled.delivery >= source.maxDeliveries);
-    if (isSettled && mayBeDead) source.results?.storeFailure(this.#fields);
+    if (isSettled && mayBeDead) source.results?.storeFailure(this.#keyed);
     return true;
   }
 
@@ -145,7 +148,7 @@ export class Attempt {
     const ack = { channel: this.#fields.channel, proxy: this.#fields.proxy, token: pulled.token };
     const commit = (result?: string) => steps.commit(pulled.seq, ack, events, result);
     source.leases.expectEnd(pulled);
-    return results ? results.commit(this.#fields, value, events, commit) : commit();
+    return results ? results.commit(this.#keyed, value, events, commit) : commit();
   }
 
   /** Resolves without a value if the job is interrupted. */
@@ -192,7 +195,7 @@ export class Attempt {
     if (!results) return this.shared.log.warnOnce(NO_RESULTS);
     // A handler that runs on must not overwrite the progress of the next attempt.
     if (this.#isOver || this.task.interruption) return;
-    this.#progress ??= results.progressOf(this.#fields);
+    this.#progress ??= results.progressOf(this.#keyed);
     this.#progress.note(value);
   }
 

@@ -25,12 +25,20 @@ const SETTLING_PAUSE_MS = 50;
 /** The questions about failed jobs that are under way. */
 const EXPLAINS_MAX = 16;
 
-function optionsOf(type: string, { id, channel, seq }: JobFields): EventOptions {
+/** A job with its key, by which an erasure finds its results after it has left the history. No log shows the key. */
+export type KeyedJob = JobFields & { key?: string };
+
+function optionsOf(type: string, { id, channel, seq, key }: KeyedJob): EventOptions {
   return {
     type,
     subject: type === PROGRESS ? progressSubject(id) : id,
+    key: key || undefined,
     attributes: { aqueductjob: `${channel}/${seq}` },
   };
+}
+
+function logged({ channel, proxy, type, id, attempt, seq }: KeyedJob): JobFields {
+  return { channel, proxy, type, id, attempt, seq };
 }
 
 function isRemoved(refusal?: Refusal): boolean {
@@ -71,7 +79,7 @@ export class ResultWriter {
    * Resolves with any other refusal. Throws if a channel that the program has asked for stays removed.
    */
   async commit(
-    job: JobFields,
+    job: KeyedJob,
     value: unknown,
     followUps: string[],
     commit: (result?: string) => Promise<Refusal | undefined>,
@@ -101,7 +109,7 @@ export class ResultWriter {
     throw new AqueductError({ code: "unknown_channel", message, hint }, 404);
   }
 
-  #encodeResult(job: JobFields, value: unknown, followUps: string[]): string {
+  #encodeResult(job: KeyedJob, value: unknown, followUps: string[]): string {
     try {
       const { json } = encodeFor(
         { channel: this.channel, data: value ?? null, ...optionsOf(RESULT, job) },
@@ -115,14 +123,14 @@ export class ResultWriter {
     }
   }
 
-  #encodeUnstorable(job: JobFields, error: unknown): string {
-    this.nodes.log.write(`event ${job.seq} is done, but its result could not be stored`, error, { ...job });
+  #encodeUnstorable(job: KeyedJob, error: unknown): string {
+    this.nodes.log.write(`event ${job.seq} is done, but its result could not be stored`, error, logged(job));
     const reason = asReason(`the result could not be stored: ${describe(error)}`);
     return encodeFor({ channel: this.channel, data: { reason }, ...optionsOf(FAILURE, job) }).json;
   }
 
   /** What sends the progress of a job. */
-  progressOf(job: JobFields): Progress {
+  progressOf(job: KeyedJob): Progress {
     return new Progress(
       (value) => encode(value ?? null, optionsOf(PROGRESS, job), this.toJson),
       (event, signal) => this.publisher.offer(channelPath(this.channel), event, signal),
@@ -132,7 +140,7 @@ export class ResultWriter {
   }
 
   /** Stores the job's failure in the background, if it has become a dead letter. */
-  storeFailure(job: JobFields): void {
+  storeFailure(job: KeyedJob): void {
     this.#background.start(
       async (signal) => {
         const reason = await this.#explains.run(() => this.#reasonOf(job, signal));
@@ -140,12 +148,12 @@ export class ResultWriter {
           await this.publisher.offer(channelPath(this.channel), encode({ reason }, optionsOf(FAILURE, job)), signal);
       },
       (error) =>
-        this.nodes.log.write(`the failure of event ${job.seq} could not be kept as its result`, error, { ...job }),
+        this.nodes.log.write(`the failure of event ${job.seq} could not be kept as its result`, error, logged(job)),
     );
   }
 
   /** Only the cluster knows whether a job has failed for good, since a snooze is a delivery too. */
-  async #reasonOf(job: JobFields, signal: AbortSignal): Promise<string | undefined> {
+  async #reasonOf(job: KeyedJob, signal: AbortSignal): Promise<string | undefined> {
     const request = explainRequest(job.channel, { seq: String(job.seq) }, job.proxy);
     const end = now() + this.nodes.timeoutMs;
     for (;;) {

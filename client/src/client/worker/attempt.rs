@@ -19,6 +19,7 @@ use crate::client::job::{Job, JobError, Signal};
 use crate::client::trace::Propagation;
 use crate::client::{Client, Delivery, LeaseGuard, Settler, Transaction};
 use crate::types::Rejection;
+use crate::types::unstable::read_key;
 
 /// What the attempts of one worker have in common.
 pub struct Attempts {
@@ -51,7 +52,8 @@ impl Attempts {
         let event = delivery.event.decode();
         let results = self.results.get().cloned().map(|results| {
             let own = event.as_ref().ok().and_then(|event| event.id()).filter(|id| !id.is_empty());
-            JobResults { results, id: own.map_or_else(|| seq.to_string(), String::from), seq }
+            let key = read_key(delivery.event.as_bytes()).map(String::from);
+            JobResults { results, id: own.map_or_else(|| seq.to_string(), String::from), seq, key }
         });
         let handled = async {
             let event = event.map_err(JobError::give_up)?;

@@ -97,6 +97,8 @@ pub(super) struct JobResults {
     pub results: Arc<Results>,
     pub id: String,
     pub seq: Seq,
+    /// By it, an erasure finds these events after the job has left the history.
+    pub key: Option<String>,
 }
 
 /// Takes the progress of one job. Its last value is sent after the last clone is dropped, too.
@@ -142,6 +144,9 @@ impl JobResults {
     fn event(&self, mut event: Event, event_type: &str, subject: String) -> Event {
         let job = format!("{}/{}", self.results.queue, self.seq);
         event.header.fields.push((JOB.into(), Value::Text(job)));
+        if let Some(key) = &self.key {
+            event = event.with_key(key);
+        }
         event.with_type(event_type).with_subject(subject)
     }
 

@@ -89,7 +89,8 @@ class Job:
     span: JobSpan = field(default_factory=JobSpan)
 
     def name(self) -> JobName:
-        return JobName(self.origin.channel, self.delivery.seq, self.delivery.id)
+        delivery = self.delivery
+        return JobName(self.origin.channel, delivery.seq, delivery.id, delivery.key or None)
 
     def fields(self) -> dict[str, Any]:
         """What names the job in a log record."""

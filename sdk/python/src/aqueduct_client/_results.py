@@ -31,6 +31,8 @@ class JobName(NamedTuple):
     channel: str
     seq: int
     id: str
+    key: str | None
+    """By it, an erasure finds these events after the job has left the history."""
 
     def result(self, value: object) -> NewEvent:
         return self._event(RESULT, self.id, value)
@@ -43,7 +45,7 @@ class JobName(NamedTuple):
 
     def _event(self, type: str, subject: str, data: object) -> NewEvent:
         attributes = {JOB: f"{self.channel}/{self.seq}"}
-        return NewEvent(data, type=type, subject=subject, attributes=attributes)
+        return NewEvent(data, type=type, subject=subject, key=self.key, attributes=attributes)
 
 
 def progress_subject(id: str) -> str:

@@ -90,6 +90,8 @@ class Record:
     """The sequence of the task's event. A record of `enqueue`, or of release 0.4.0, has none."""
     returned: list[Any] = field(default_factory=list)
     """A worker of release 0.6.0 has a copy of the task's value here."""
+    key: str | None = None
+    """That of the task's event, if another program has given it one. An erasure finds it so."""
 
     @classmethod
     def of_delivery(cls, delivery: Delivery, queue: str) -> Record:
@@ -99,7 +101,8 @@ class Record:
             raise GiveUp('the data of a task must be {"args": [...], "kwargs": {...}}')
         priority = int(delivery.attributes.get("aqpriority", 0))
         priority = max(base.TASK_MIN_PRIORITY, min(priority, base.TASK_MAX_PRIORITY))
-        return cls(delivery.id, delivery.type, queue, priority, call, seq=delivery.seq)
+        key = delivery.key or None
+        return cls(delivery.id, delivery.type, queue, priority, call, seq=delivery.seq, key=key)
 
     @classmethod
     def of_event(cls, event: Event) -> Record:
@@ -121,6 +124,7 @@ class Record:
     def event(self, *, is_brief: bool = False) -> NewEvent:
         """The record as it is stored. The brief form is for a channel that is full."""
         data = dict(vars(self))
+        key = data.pop("key")
         if is_brief:
             data["returned"] = []
             data["workers"] = self.workers[-1:]
@@ -128,7 +132,7 @@ class Record:
         if self.finished_at is None:
             used = len(_json.dumps(data | {"call": None}).encode())
             data["reserved"] = " " * (RESERVED_BYTES - used)
-        return NewEvent(data, type="aqueduct.django.record", subject=subject(self.id))
+        return NewEvent(data, type="aqueduct.django.record", subject=subject(self.id), key=key)
 
     def resume(self, earlier: Record) -> None:
         """Takes over the earlier attempts. What is called depends only on the event."""
