@@ -14,7 +14,8 @@ use crate::support::log::{info, warn};
 use crate::types::{Name, Rejection, limits};
 use crate::wire::admin::{AdminServiceRequest as Request, ClusterChange};
 
-/// The arguments of a request that its log line shows. Others may hold tokens or be very long.
+/// The arguments of a request that its log line shows. Others may hold tokens or be very long. No erasure
+/// reaches the log or `@system`, so they get no id, key, subject or filter by which a request names events.
 const SHOWN: &[&str] = &[
     "channel",
     "name",
@@ -25,7 +26,6 @@ const SHOWN: &[&str] = &[
     "paused",
     "node",
     "to",
-    "id",
     "start",
     "suspended",
     "drained",
@@ -196,11 +196,14 @@ pub fn summary(request: &Request) -> String {
             shown.push(("add", member.name.as_str().into()));
         }
         Request::AddAccessKey { key, .. } => shown.push(("id", key.access_key_id.as_str().into())),
-        Request::Purge { filter, .. } => shown.push(("filter", json!(filter))),
+        Request::RemoveAccessKey { id, .. } => shown.push(("id", id.as_str().into())),
+        Request::Purge { filter: Some(_), .. } => shown.push(("filter", "(not shown)".into())),
         Request::StartMove { spec } => {
             shown.extend([("source", json!(spec.source)), ("to", json!(spec.destination))]);
         }
-        Request::CancelMove { source, .. } => shown.push(("source", json!(source))),
+        Request::CancelMove { source, id } => {
+            shown.extend([("id", json!(id)), ("source", json!(source))]);
+        }
         // The rest of a URL can be a credential.
         Request::CreateWebhook { webhook, .. } => shown.push(("to", webhook.url.origin().into())),
         Request::SetWebhook { webhook, .. } => {

@@ -109,6 +109,24 @@ fn the_log_shows_names_and_no_secret() {
             "RotateUser name=a overlap_ms=5",
         ),
         (Request::Leave {}, "Leave"),
+        (
+            Request::CancelJobById {
+                channel: name("q"),
+                proxy: name("p"),
+                id: "ann".into(),
+                from: None,
+            },
+            "CancelJobById channel=q proxy=p",
+        ),
+        (
+            Request::Purge {
+                channel: name("q"),
+                proxy: name("p"),
+                filter: Some("id = 'ann'".into()),
+                cursor: None,
+            },
+            "Purge channel=q proxy=p filter=(not shown)",
+        ),
     ] {
         assert_eq!(summary(&request), shown);
     }
