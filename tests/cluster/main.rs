@@ -34,6 +34,7 @@ mod deploy;
 mod disaster;
 mod drill;
 mod dump;
+mod erased_copies;
 mod erasure;
 mod exclusive;
 mod exec;

@@ -10,6 +10,10 @@ pub const PROGRESS: &str = "aqueduct.progress";
 pub const JOB: &str = "aqueductjob";
 /// What follows a queue's name in that of its channel of results.
 pub const SUFFIX: &str = ".results";
+/// What follows the prefix of Django's queues in the name of their one channel of results.
+pub const DJANGO_SUFFIX: &str = "._results";
+/// The type of the events in which Django's backend keeps a task's call and attempts.
+pub const DJANGO_RECORD: &str = "aqueduct.django.record";
 
 /// A queue's channel of results, unless the name would be too long.
 pub fn channel_of(queue: &Name) -> Option<Name> {
@@ -21,13 +25,27 @@ pub fn progress_subject(id: &str) -> String {
     format!("{id}.progress")
 }
 
-/// The sequence of the job that an event names, if that job is of `channel`.
-pub fn job_of(event: &Event, channel: &Name) -> Option<Seq> {
+/// The id of the job whose result, failure or progress an event is.
+pub fn id_of_job(event: &Event) -> Option<&str> {
+    match event.event_type()? {
+        RESULT | FAILURE => event.subject(),
+        PROGRESS => event.subject()?.strip_suffix(".progress"),
+        _ => None,
+    }
+}
+
+/// The channel and the sequence of the job that an event names.
+pub fn named_job(event: &Event) -> Option<(&str, Seq)> {
     let (_, Value::Text(job)) = event.header.fields.iter().find(|(name, _)| name == JOB)? else {
         return None;
     };
     let (of, seq) = job.rsplit_once('/')?;
-    seq.parse().ok().filter(|_| of == channel.as_str())
+    Some((of, seq.parse().ok()?))
+}
+
+/// The sequence of the job that an event names, if that job is of `channel`.
+pub fn job_of(event: &Event, channel: &Name) -> Option<Seq> {
+    named_job(event).filter(|(of, _)| *of == channel.as_str()).map(|(_, seq)| seq)
 }
 
 /// Whether an event names a job that had the same id before the job `seq`.

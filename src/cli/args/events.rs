@@ -30,7 +30,8 @@ pub enum Events {
     GiveUpLost(EventsGiveUpLost),
     /// Erase the events of a key, or those that pass a filter, for good
     ///
-    /// Their dead letters go too, and proxies count those that are pending as skipped. The bytes leave every
+    /// Their dead letters, forwarded copies and results go too, and so do the schedules that publish such events.
+    /// Proxies count those that are pending as skipped. The bytes leave every
     /// running node within its erase_within. The result names the places that may still have copies.
     #[command(after_help = "Examples:
   aqueduct events erase orders --key customer-17 --dry-run

@@ -149,6 +149,7 @@ impl Dispatcher {
         let definition = view.proxy(proxy)?;
         let channel = definition.channel;
         self.refresh_if_stale(view, channel, now);
+        self.failure_counts.adopt_text(view, proxy);
         let activity = self.activity(view, proxy, now)?;
         let index = self.indexes.get_mut(&channel)?;
         if let Some(queue) = self.queues.get_mut(&proxy).filter(|queue| queue.filter.is_some()) {

@@ -78,6 +78,7 @@ mod owner;
 mod pages;
 mod proxy;
 mod settle;
+mod texts;
 mod view;
 mod workers;
 

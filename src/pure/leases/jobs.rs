@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::RunTable;
 use crate::types::{Lease, Timestamp, limits};
 
+/// Stands for a text that may have quoted an erased event. Stored states have it, so it cannot change.
+pub const DELETED_TEXT: &str = "the text was deleted when events were erased";
+
 /// The job records of one proxy, or changes of them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobRecords {
@@ -81,6 +84,13 @@ pub enum Failure {
 impl Failure {
     pub fn reported(reason: &str) -> Failure {
         Failure::cut(reason, limits::REASON_BYTES_MAX)
+    }
+
+    /// Replaces a consumer's own text.
+    pub(crate) fn delete_text(&mut self) {
+        if let Failure::Reported(text) = self {
+            *text = DELETED_TEXT.into();
+        }
     }
 
     pub(crate) fn cut(reason: &str, bytes_max: usize) -> Failure {

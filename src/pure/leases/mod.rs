@@ -6,7 +6,7 @@ mod table;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::jobs::{Attempt, FailedAttempts, Failure, FailureRecord, JobRecords};
+pub use self::jobs::{Attempt, DELETED_TEXT, FailedAttempts, Failure, FailureRecord, JobRecords};
 pub use self::table::RunTable;
 use crate::types::{ConsumerIdentity, Lease, Timestamp};
 

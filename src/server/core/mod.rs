@@ -14,5 +14,5 @@ pub mod session;
 pub mod storage;
 pub mod system;
 
-pub(crate) use aqueduct_pure::{clock, pager};
+pub(crate) use aqueduct_pure::{clock, leases, pager};
 pub use aqueduct_pure::{dispatch, fairness, filter, intake, machine};

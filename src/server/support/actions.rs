@@ -199,9 +199,20 @@ pub async fn erase_events<'a>(
         true => admin.erase_events_if_any(channel, erasure, dry_run).boxed(),
         false => admin.erase_events(channel, erasure, dry_run).boxed(),
     };
-    let mut forecast = Forecast::default();
+    let (mut forecast, mut others) = (Forecast::default(), String::new());
     if mode == ErasureMode::WithPreview {
         let found = erase(true).await?.value;
+        if found.results + found.forwarded > 0 {
+            let count = found.results + found.forwarded;
+            others += &format!("Results and copies in other channels go too: {count} in all. ");
+        }
+        for name in &found.schedules {
+            others += &format!("The schedule '{name}' is removed. ");
+        }
+        // The first place is always the backups. A result that stays may be found only through its job.
+        for place in found.not_reached.iter().skip(1) {
+            others += &format!("Not reached: {place}. ");
+        }
         let counts =
             [(LossKind::History, found.erased), (LossKind::DeadLetters, found.dead_letters)];
         for (kind, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
@@ -219,7 +230,7 @@ pub async fn erase_events<'a>(
         _ => "that pass the filter".into(),
     };
     let question = format!(
-        "Erase the events of channel '{channel}' {which} for good, even if they were not delivered yet?"
+        "{others}Erase the events of channel '{channel}' {which} for good, even if they were not delivered yet?"
     );
     let preview = Preview { forecast, question, is_always_asked: false };
     Ok(Action::new(admin, preview, erase(mode == ErasureMode::DryRun)))

@@ -36,8 +36,9 @@ impl ErasureStage {
 
 /// Erasing events.
 impl<N: Net> AdminClient<N> {
-    /// Erases the selected events that a channel has now, and its dead letters among them. With `dry_run`, it only
-    /// counts them. Call [`Erased::check`] on the result.
+    /// Erases the selected events that a channel has now, with their dead letters, forwarded copies and results, and
+    /// removes the schedules that publish such events. With `dry_run`, it only counts them. Call
+    /// [`Erased::check`] on the result.
     ///
     /// A long history takes several requests. If a later one fails, the result is [`AdminError::Unknown`], and
     /// says how many events were erased before. An erasure can be repeated.
@@ -118,11 +119,17 @@ impl<N: Net> AdminClient<N> {
 }
 
 impl Erased {
+    /// The number of erased events in all channels.
+    pub fn total(&self) -> u64 {
+        [self.dead_letters, self.forwarded, self.results]
+            .into_iter()
+            .fold(self.erased, u64::saturating_add)
+    }
+
     /// Fails if events that may match were left as they are.
     pub fn check(&self) -> Result<(), Rejection> {
         let done = if self.dry_run { "would be erased" } else { "were erased" };
-        let others =
-            format!("{} other events {done}", self.erased.saturating_add(self.dead_letters));
+        let others = format!("{} other events {done}", self.total());
         if let Some(event) = self.unreadable.first() {
             let message = format!(
                 "event {} may match, and cannot be read: {}; {others}",
@@ -142,9 +149,20 @@ impl Erased {
     }
 
     fn add_earlier(&mut self, earlier: Erased) {
+        // What is still there is found again.
+        let has_begun_again = std::mem::take(&mut self.has_begun_again);
+        if has_begun_again && self.dry_run {
+            return;
+        }
         // Over HTTP, the earlier counts come from the caller.
         self.erased = self.erased.saturating_add(earlier.erased);
         self.dead_letters = self.dead_letters.saturating_add(earlier.dead_letters);
+        self.forwarded = self.forwarded.saturating_add(earlier.forwarded);
+        self.results = self.results.saturating_add(earlier.results);
+        self.schedules.splice(..0, earlier.schedules);
+        if has_begun_again {
+            return;
+        }
         let errors = &mut self.filter_errors;
         errors.count = errors.count.saturating_add(earlier.filter_errors.count);
         errors.latest = errors.latest.take().or(earlier.filter_errors.latest);
@@ -186,10 +204,10 @@ fn unknown_name(channel: &Name, name: &str) -> AdminError {
 
 /// The error of an erasure that has failed after some requests. The other errors mean that nothing has changed.
 fn interrupted(done: &Erased, error: AdminError) -> AdminError {
-    let count = if done.dry_run { 0 } else { done.erased.saturating_add(done.dead_letters) };
+    let count = if done.dry_run { 0 } else { done.total() };
     let cause = match error {
         AdminError::Unknown { reason } => reason,
-        other if count == 0 => return other,
+        other if count == 0 && (done.dry_run || done.schedules.is_empty()) => return other,
         other => other.to_string(),
     };
     AdminError::Unknown {

@@ -122,16 +122,15 @@ pub enum Erasure {
     Filter(String),
 }
 
-/// The sequences that an erasure has yet to search, in the channel or in its dead letters.
+/// Names an erasure that the leader goes on with. The fields are those of protocol 18, whose leaders keep their
+/// position in them.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErasureCursor {
     pub channel: ChannelId,
     pub from: Seq,
     pub end: Seq,
-    /// How many searches have ended. They alternate between the channel and its dead letters.
     pub searches: u8,
-    /// Where the previous search has ended, and so the next one begins.
     pub previous_end: Seq,
 }
 
@@ -146,6 +145,15 @@ pub struct Erased {
     pub erased: u64,
     /// The number of its dead letters that were erased too.
     pub dead_letters: u64,
+    /// The number of copies that were erased in other channels, to which dead letters were forwarded or events moved.
+    #[serde(default)]
+    pub forwarded: u64,
+    /// The number of events that were erased in channels of results: results, failures, progress, and Django's records.
+    #[serde(default)]
+    pub results: u64,
+    /// The channel's schedules that were removed, because their events match.
+    #[serde(default)]
+    pub schedules: Vec<Name>,
     /// The places that may have copies of the events, and need an erasure of their own.
     pub not_reached: Vec<String>,
     /// The events for which the filter has failed. They are not erased.
@@ -161,4 +169,9 @@ pub struct Erased {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(ignore, value_type = Option<Object>))]
     pub unseen_names: Option<Vec<String>>,
+    /// The leader did not know the cursor, as after a failover, and has begun at the start.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub has_begun_again: bool,
 }

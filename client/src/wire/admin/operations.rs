@@ -1023,7 +1023,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
         // The record leaves out the key or the filter, which would say whose data it was.
         kind: Change, on: Leader, needs: manage(channel),
         record: performed(Other("events"), "erased", Some(channel), channel).filter(|_| !dry_run),
-        outcome: Some(Dropped(answer.value.erased + answer.value.dead_letters)), draft: None,
+        outcome: Some(Erasure(&answer.value)), draft: None,
         handler: call.changed(admin.erase_events(caller, channel, erasure, dry_run, cursor).await)
     }
 

@@ -41,6 +41,22 @@ fn report(channel: &Name, erased: &Erased) -> String {
     } else {
         format!("erased {events}; the bytes leave each running node within its erase_within")
     };
+    let mut lines = vec![head];
+    let verb = if erased.dry_run { "would also" } else { "also" };
+    let (erases, removes) =
+        if erased.dry_run { ("erase", "remove") } else { ("erased", "removed") };
+    for (count, place) in [
+        (erased.results, "in channels of results"),
+        (erased.forwarded, "in channels that get its dead letters or moved events"),
+    ] {
+        lines.extend(
+            (count > 0).then(|| format!("{verb} {erases} {} {place}", output::events(count))),
+        );
+    }
+    lines.extend(
+        erased.schedules.iter().map(|name| format!("{verb} {removes} the schedule '{name}'")),
+    );
+    let head = lines.join("\n");
     let places = erased.not_reached.iter().map(|place| format!("\n  {}", output::escape(place)));
     format!("{head}\ncopies may remain with consumers, and in:{}", places.collect::<String>())
 }

@@ -9,6 +9,7 @@ use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::proxy::window::State;
 use crate::dispatch::settle::pause::Pause;
 use crate::dispatch::{FilterView, StateView};
+use crate::leases::DELETED_TEXT;
 use crate::planted::{Bug, planted};
 use crate::types::{FilterError, Order, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
@@ -42,6 +43,11 @@ pub(crate) struct ProxyFilter {
 }
 
 impl ProxyFilter {
+    /// Deletes the text of an error that is not reported yet.
+    pub fn delete_text(&mut self) {
+        self.latest_error.iter_mut().for_each(|error| error.message = DELETED_TEXT.into());
+    }
+
     fn new(FilterView { revision, watermark, .. }: FilterView) -> ProxyFilter {
         ProxyFilter { revision, watermark, committed: watermark, ..ProxyFilter::default() }
     }

@@ -58,6 +58,13 @@ impl Failures {
         let before = self.uncounted.as_ref().map_or(0, |(count, ..)| *count);
         self.uncounted = Some((before + attempts, latest, is_last));
     }
+
+    /// Deletes all reasons but those of pending events.
+    pub fn delete_texts(&mut self, is_pending: impl Fn(Seq) -> bool) {
+        let ended = self.events.iter_mut().filter(|(seq, _)| !is_pending(**seq));
+        ended.for_each(|(_, record)| record.last.delete_text());
+        self.uncounted.iter_mut().for_each(|(_, latest, _)| latest.delete_text());
+    }
 }
 
 /// The failed attempts of all proxies. They outlast the state of an idle proxy.
@@ -71,6 +78,21 @@ pub struct FailureCounts {
 impl FailureCounts {
     pub fn get(&self, proxy: ProxyId) -> Option<&FailedAttempts> {
         self.proxies.get(&proxy)
+    }
+
+    /// Takes the recorded text of a proxy's latest failure, which a command may have deleted. An idle proxy has no
+    /// turn in which it would.
+    pub fn adopt_text(&mut self, view: &impl StateView, proxy: ProxyId) {
+        if let Some(totals) = self.proxies.get_mut(&proxy) {
+            totals.adopt_text(view.job_records(proxy).and_then(|jobs| jobs.totals.as_ref()));
+        }
+    }
+
+    /// Deletes the text of a proxy's latest failure, which may not be recorded yet.
+    pub fn delete_text(&mut self, proxy: ProxyId) {
+        if let Some(totals) = self.proxies.get_mut(&proxy) {
+            totals.latest.delete_text();
+        }
     }
 
     /// Goes on from the totals of earlier leaders.
@@ -92,9 +114,7 @@ impl FailureCounts {
             failures.kept = 0;
         }
         let Some((more, latest, was_last)) = failures.uncounted.take() else {
-            if let Some(totals) = self.proxies.get_mut(&queue.id) {
-                totals.adopt_text(view.job_records(queue.id).and_then(|jobs| jobs.totals.as_ref()));
-            }
+            self.adopt_text(view, queue.id);
             // Only the first success after a failure changes the proxy's condition.
             if let Some(totals) = self.proxies.get_mut(&queue.id)
                 && totals.succeeded_at < totals.latest_at

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::step::Answer;
+use crate::leases::DELETED_TEXT;
 use crate::machine::rejections::unknown_channel;
 use crate::machine::{Channel, Machine, Reply, Settled};
 use crate::types::{
@@ -101,7 +102,7 @@ impl Machine {
         for proxy in Vec::from_iter(failed.map(|proxy| proxy.id())) {
             let proxy = self.proxies.get_mut(&proxy).map(Arc::make_mut);
             if let Some(error) = proxy.and_then(|proxy| proxy.filter.errors.latest.as_mut()) {
-                error.message = "the text was deleted when events were erased".into();
+                error.message = DELETED_TEXT.into();
             }
         }
     }

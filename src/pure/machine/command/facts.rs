@@ -76,9 +76,23 @@ pub enum Removed<'a> {
     ByBridge(BridgeId),
 }
 
-/// A kind of users' data that a command puts into the log, and from there into the state or its files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum UserData {
+macro_rules! user_data {
+    ($($(#[$doc:meta])* $kind:ident,)*) => {
+        /// A kind of users' data that a command puts into the log, and from there into the state or its files. An
+        /// erasure goes through all of them.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum UserData {
+            $($(#[$doc])* $kind,)*
+        }
+
+        impl UserData {
+            /// All of them. Events come before their copies.
+            pub const ALL: &[UserData] = &[$(UserData::$kind),*];
+        }
+    };
+}
+
+user_data! {
     /// New events, with their bodies, keys, ids and attributes.
     Events,
     /// References to stored events, as dead letters or under new sequences.

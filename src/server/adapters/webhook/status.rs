@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::limits::FAILURES_KEPT_MAX;
+use crate::core::leases::DELETED_TEXT;
 use crate::types::{Name, Seq, Timestamp};
 
 /// What a webhook is doing.
@@ -142,7 +143,7 @@ impl Record {
         let latest =
             [&mut self.status.last_answer, &mut self.status.last_failure].into_iter().flatten();
         for answer in latest.chain(self.failures.values_mut().map(|failure| &mut failure.last)) {
-            answer.text = "the text was deleted when events were erased".into();
+            answer.text = DELETED_TEXT.into();
         }
     }
 

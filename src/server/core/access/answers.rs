@@ -64,6 +64,7 @@ impl<'a> Visibility<'a> {
                 hide(&mut answer.value.subscriber_errors);
             }
             Response::Purge(Ok(answer)) => hide(&mut answer.value.filter_errors),
+            Response::EraseEvents(Ok(answer)) => hide(&mut answer.value.filter_errors),
             Response::Jobs(Ok(answer)) => {
                 for job in &mut answer.value.jobs {
                     job.worker = None;

@@ -8,7 +8,7 @@ use super::values::Values;
 use crate::core::system::limits::RECORD_BYTES_MAX;
 use crate::types::{Code, ExpectedLoss};
 use crate::wire::admin::{
-    AdminServiceResponse as Response, Answer, JobStage, JobsCancelled, SubjectCancelled,
+    AdminServiceResponse as Response, Answer, Erased, JobStage, JobsCancelled, SubjectCancelled,
     TimeChange, Transferred, UpgradeFinished,
 };
 
@@ -43,6 +43,7 @@ enum Outcome<'a> {
     Events(u64),
     /// It destroyed this many events, or took them from a proxy.
     Dropped(u64),
+    Erasure(&'a Erased),
     Jobs(&'a JobsCancelled),
     Subject(&'a SubjectCancelled),
     Time(&'a TimeChange),
@@ -100,6 +101,13 @@ impl Record {
             Some(Outcome::Changed(has_changed)) => return has_changed,
             Some(Outcome::Events(events)) => self.events = Some(events),
             Some(Outcome::Dropped(events)) => self.set_dropped(events),
+            Some(Outcome::Erasure(erased)) => {
+                self.set_dropped(erased.total());
+                if !erased.schedules.is_empty() {
+                    self.old = json!({ "schedules": erased.schedules });
+                    return true;
+                }
+            }
             Some(Outcome::Jobs(answer)) => {
                 let cancelled = answer.jobs.iter().filter(|job| job.was != JobStage::Ended);
                 self.set_dropped(cancelled.count() as u64);

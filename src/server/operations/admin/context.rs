@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::copies::Processes;
+use super::erase::PausedErasures;
 use super::job_status::IdIndexes;
 use super::report;
 use super::state::backups::Backups;
@@ -96,6 +97,7 @@ struct Inner {
     hosts: Hosts,
     processes: Processes,
     id_indexes: IdIndexes,
+    paused_erasures: PausedErasures,
     long_reads: OneAtATime,
     /// Apart from the long reads, so that no change waits for a report.
     forecasts: OneAtATime,
@@ -130,6 +132,7 @@ impl AdminContext {
             hosts: Default::default(),
             processes: Processes::default(),
             id_indexes: IdIndexes::default(),
+            paused_erasures: PausedErasures::default(),
             long_reads: OneAtATime::default(),
             forecasts: OneAtATime::default(),
             deployment,
@@ -279,6 +282,10 @@ impl AdminContext {
 
     pub(super) fn id_indexes(&self) -> &IdIndexes {
         &self.0.id_indexes
+    }
+
+    pub(super) fn paused_erasures(&self) -> &PausedErasures {
+        &self.0.paused_erasures
     }
 
     pub(super) fn long_reads(&self) -> &OneAtATime {

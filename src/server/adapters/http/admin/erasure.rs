@@ -50,7 +50,8 @@ struct ErasureUnfinished {
 
 /// Erase the events of a key, or those that pass a filter
 ///
-/// Their dead letters go too. The bytes leave every running node within `erase_within`. If an event cannot be
+/// Their dead letters, forwarded copies and results go too, and so do the schedules that publish such events.
+/// The bytes leave every running node within `erase_within`. If an event cannot be
 /// read, or the filter fails for one, the others are erased and the answer is an error.
 #[utoipa::path(post, path = "/v1/channels/{channel}/events/erase", tag = "events",
     request_body = EraseRequest,

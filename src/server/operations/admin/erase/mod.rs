@@ -1,28 +1,37 @@
-//! The admin operation that erases events, by key or by filter.
+//! The admin operation that erases events, by key or by filter, with their copies.
 //!
-//! It searches the channel up to a fixed end, and then its dead letters, which outlive their originals. Then it
-//! searches what has come to each since, because a replay may have moved an event. Each request does a bounded part of
-//! that.
+//! `places` says where copies can be, `work` in which order they go, `search` reads them, and `judge` decides about
+//! each. A request takes steps for a bounded time, and the leader keeps the rest for the next one. A leader that lacks
+//! that rest begins again.
 
+mod judge;
+mod places;
+mod search;
+mod work;
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use self::judge::{Judge, Pass, Selection};
+use self::places::{Place, Reach, Role};
+pub(super) use self::work::PausedErasures;
+use self::work::{Step, Work};
 use super::context::AdminContext;
 use super::keys::check_key;
 use super::qos::find_channel;
 use super::rejections::unexpected_reply;
-use super::scan::{Candidates, Criteria, count_error, off_runtime};
-use crate::core::access::{Need, Principal};
-use crate::core::filter::{Filter, Names, Subject};
-use crate::core::machine::{Channel, Command, Machine, Reply, is_of_bridge};
-use crate::types::{ChannelId, Code, Direction, Name, Rejection, Seq, SeqRange, SeqRanges, limits};
-use crate::wire::admin::{Erased, Erasure, ErasureCursor, UnreadableEvent};
+use super::scan::off_runtime;
+use crate::core::access::Principal;
+use crate::core::machine::{Channel, Command, Reply};
+use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, SeqRanges, limits};
+use crate::wire::admin::{Erased, Erasure, ErasureCursor};
 
 /// A request ends with the step that passes this time.
 const REQUEST_TIME_TARGET: Duration = Duration::from_secs(1);
 /// An erasure ends pages. Beyond this many more records in memory, it waits for the leader to seal them anew.
 const RECORDS_ADDED_MAX: u64 = 4 * limits::PAGE_EVENTS;
-/// The channel and its dead letters are each searched twice.
-const SEARCHES: u8 = 4;
 const SEAL_WAIT_MAX: Duration = Duration::from_secs(2);
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 
@@ -35,173 +44,72 @@ impl AdminContext {
         dry_run: bool,
         cursor: Option<ErasureCursor>,
     ) -> Result<Erased, Rejection> {
+        let (selection, text) = match &erasure {
+            Erasure::Key(key) => {
+                check_key(key)?;
+                (Selection::Key(key.clone()), key)
+            }
+            Erasure::Filter(filter) => (Selection::Filter(filter.trim().parse()?), filter),
+            _ => return Err(Rejection::new(Code::BadRequest, "this node cannot erase by that")),
+        };
+        let is_by_key = matches!(selection, Selection::Key(_));
         // A request that finds nothing proposes nothing, and would not notice a newer leader.
         self.linearize().await?;
         let mut result = Erased::default();
         result.dry_run = dry_run;
-        result.not_reached = self.replica().read(|machine| {
-            let channel = find_channel(machine, &name)?;
-            machine.check_protection(&command(channel.id(), &erasure, SeqRanges::new()))?;
-            Ok::<_, Rejection>(other_places(machine, channel, caller))
+        let work = self.replica().read(|machine| {
+            let found = find_channel(machine, &name)?;
+            let (channel, sequences) = (found.id(), SeqRanges::new());
+            machine.check_protection(&Command::EraseEvents { channel, sequences, is_by_key })?;
+            if cursor.is_some_and(|cursor| work::is_of_other_channel(cursor, channel)) {
+                let message = format!("channel '{name}' was replaced during the erasure");
+                return Err(
+                    Rejection::new(Code::UnknownChannel, message).hint("repeat the erasure")
+                );
+            }
+            let mut request = DefaultHasher::new();
+            (caller.name().as_str(), text, is_by_key, dry_run).hash(&mut request);
+            let request = request.finish();
+            let paused = cursor.and_then(|cursor| self.paused_erasures().resume(cursor, request));
+            result.has_begun_again = cursor.is_some() && paused.is_none();
+            Ok(paused.unwrap_or_else(|| {
+                Work::new(
+                    (channel, request),
+                    Reach::of(machine, found, caller, is_by_key),
+                    is_by_key,
+                )
+            }))
         })?;
+        let records_max = self.records_in_memory().max(self.replica().records_max());
+        let selection = Arc::new(selection);
+        let request = Request { admin: self.clone(), name, selection, records_max, work, result };
         // In a task of its own, so that delivery is told even if the caller disconnects.
-        let admin = self.clone();
-        let erasing = tokio::spawn(async move {
-            admin.erase_for_a_while(&name, &erasure, cursor, &mut result).await.map(|()| result)
-        });
-        erasing.await.unwrap_or_else(|_| {
+        tokio::spawn(request.run()).await.unwrap_or_else(|_| {
             Err(Rejection::new(Code::TenureLost, "the node stopped during the erasure"))
         })
     }
 
-    async fn erase_for_a_while(
-        &self,
-        name: &Name,
-        erasure: &Erasure,
-        cursor: Option<ErasureCursor>,
-        result: &mut Erased,
-    ) -> Result<(), Rejection> {
-        let began = Instant::now();
-        let own = self.whole(name).map(|all| all.channel);
-        let letters = name.dead_letter();
-        let is_known =
-            |id| own == Some(id) || self.whole(&letters).is_some_and(|all| all.channel == id);
-        if cursor.is_some_and(|cursor| !is_known(cursor.channel)) {
-            let message = format!("channel '{name}' was replaced during the erasure");
-            return Err(Rejection::new(Code::UnknownChannel, message).hint("repeat the erasure"));
-        }
-        let records_max = self.records_in_memory().max(self.replica().records_max());
-        result.next = cursor.or_else(|| self.whole(name));
-        // Texts of failures may quote events that are gone, so the first step proposes even if it finds none.
-        let mut is_first = cursor.is_none();
-        while let Some(mut rest) = result.next.filter(|_| began.elapsed() < REQUEST_TIME_TARGET) {
-            let (found, next) = match self.find_erasable(name, erasure, rest, result).await {
-                Ok(step) => step,
-                Err(why) => return end_early(result, why),
-            };
-            let (found, next) = self.up_to_one_sealed_page(rest.channel, found, next);
-            let is_own = Some(rest.channel) == own;
-            let mut count = found.count();
-            if !result.dry_run && (count > 0 || is_first) {
-                count = match self.erase(rest.channel, erasure, found).await {
-                    Ok(count) => count,
-                    Err(why) if why.code == Code::TenureLost => return Err(why),
-                    Err(why) => return end_early(result, why),
-                };
-                self.webhook_handle().delete_texts(name);
-                self.await_sealing(records_max.saturating_add(RECORDS_ADDED_MAX)).await;
-            }
-            is_first = false;
-            *(if is_own { &mut result.erased } else { &mut result.dead_letters }) += count;
-            rest.from = next;
-            result.next = self.advance(rest, if is_own { &letters } else { name });
-        }
-        Ok(())
-    }
-
-    /// The rest of a search, or else the next one, which is in the `other` channel.
-    fn advance(&self, rest: ErasureCursor, other: &Name) -> Option<ErasureCursor> {
-        if rest.from < rest.end {
-            return Some(rest);
-        }
-        let searches = rest.searches.saturating_add(1);
-        let next = self.whole(other).filter(|_| searches < SEARCHES)?;
-        Some(ErasureCursor { from: rest.previous_end, searches, previous_end: rest.end, ..next })
-    }
-
-    /// Leaves later events to the next step, because a command needs all its pages in memory at once. A search finds
-    /// events of many sealed pages if those have copies of their records.
-    fn up_to_one_sealed_page(
-        &self,
-        channel: ChannelId,
-        found: SeqRanges,
-        next: Seq,
-    ) -> (SeqRanges, Seq) {
+    /// The events that one command can erase. It needs all its pages in memory at once, and a search finds events of
+    /// many sealed pages if those have copies of their records.
+    fn first_to_erase(&self, channel: ChannelId, found: &SeqRanges) -> SeqRanges {
+        let seqs = found.iter().flat_map(|range| range.first..=range.last);
+        let first: SeqRanges = seqs.take(limits::PAGE_EVENTS as usize).collect();
         let last = self.replica().read(|machine| {
             let channel = machine.channel(channel)?;
-            let mut seqs = found.iter().flat_map(|range| range.first..=range.last);
+            let mut seqs = first.iter().flat_map(|range| range.first..=range.last);
             seqs.find_map(|seq| Some(channel.sealed_at(seq)?.page.range.last))
         });
-        match last.filter(|last| found.next_from(last + 1).is_some()) {
-            Some(last) => (found.within(SeqRange { first: 0, last }), last + 1),
-            None => (found, next),
-        }
-    }
-
-    fn whole(&self, name: &Name) -> Option<ErasureCursor> {
-        self.replica().read(|machine| machine.channel_by_name(name).map(all_events))
-    }
-
-    /// The first events that match, and where the search goes on.
-    async fn find_erasable(
-        &self,
-        name: &Name,
-        erasure: &Erasure,
-        ErasureCursor { channel, from, end, .. }: ErasureCursor,
-        result: &mut Erased,
-    ) -> Result<(SeqRanges, Seq), Rejection> {
-        let filter = match erasure {
-            Erasure::Filter(filter) => filter,
-            Erasure::Key(key) => {
-                check_key(key)?;
-                let found =
-                    self.replica().keys().events(channel, key, from..end, usize::MAX).await?;
-                let unreadable = found.unreadable.into_iter();
-                result
-                    .unreadable
-                    .extend(unreadable.map(|(seq, why)| UnreadableEvent::new(seq, why)));
-                return Ok((found.events.iter().map(|(seq, ..)| *seq).collect(), found.next));
-            }
-            _ => return Err(Rejection::new(Code::BadRequest, "this node cannot erase by that")),
-        };
-        let filter: Filter = filter.trim().parse()?;
-        let (candidates, origin, is_own) = self.replica().read(|machine| {
-            let named = find_channel(machine, name)?;
-            let searched = machine.channel(channel).unwrap_or(named);
-            let candidates =
-                Candidates::new(machine, searched, self.origin(searched), None, from..end);
-            Ok::<_, Rejection>((candidates, self.origin(named), searched.id() == named.id()))
-        })?;
-        let read = self.scan(candidates, Criteria::default()).await?;
-        result.unreadable.extend(read.unreadable);
-        let mut errors = result.filter_errors.clone();
-        let (found, errors, names) = off_runtime(move || {
-            let (mut found, names) = (SeqRanges::new(), Names::read_by(&filter));
-            for event in &read.events {
-                // A dead letter is judged as its original, because a default id or sequence would name another event.
-                let original = event.dead_letter.as_ref().filter(|_| !is_own);
-                let seq = original.map_or(event.seq, |letter| letter.seq);
-                let subject = Subject::new(&event.event, &origin, seq);
-                names.search(&subject);
-                let evaluation = filter.evaluate(&subject);
-                if evaluation.passes() {
-                    found.insert(event.seq);
-                }
-                // An event that lacks the value is not among those that are meant.
-                if let Some(error) = evaluation.error.filter(|error| !error.is_unknown()) {
-                    count_error(&mut errors, seq, &error);
-                }
-            }
-            (found, errors, names)
-        })
-        .await?;
-        result.filter_errors = errors;
-        if names.searched() > 0 {
-            let unseen = Vec::from_iter(names.unseen().map(String::from));
-            let so_far = result.unseen_names.get_or_insert_with(|| unseen.clone());
-            so_far.retain(|name| unseen.contains(name));
-        }
-        Ok((found, read.next))
+        first.within(SeqRange { first: 0, last: last.unwrap_or(Seq::MAX) })
     }
 
     /// Erases these events, and returns how many of them the channel still had.
     async fn erase(
         &self,
         channel: ChannelId,
-        erasure: &Erasure,
-        found: SeqRanges,
+        sequences: SeqRanges,
+        is_by_key: bool,
     ) -> Result<u64, Rejection> {
-        let command = command(channel, erasure, found);
+        let command = Command::EraseEvents { channel, sequences, is_by_key };
         let replica = self.replica();
         if let Some(lack) = replica.lacks_room()
             && replica.read(|machine| machine.page_needed_by(&command)).is_some()
@@ -216,12 +124,26 @@ impl AdminContext {
             Reply::Settled(answer) => answer.settled,
             other => return Err(unexpected_reply(&other)),
         };
-        for proxy in
-            replica.read(|machine| Vec::from_iter(machine.proxies(channel).map(|of| of.id())))
-        {
-            self.delivery().purged(proxy).await;
-        }
+        self.delete_soft_texts(channel).await;
         Ok(count)
+    }
+
+    /// Has each part of the leader forget a channel's erased events, and the texts that may quote them.
+    async fn delete_soft_texts(&self, channel: ChannelId) {
+        let (name, proxies) = self.replica().read(|machine| {
+            let proxies = Vec::from_iter(machine.proxies(channel).map(|of| of.id()));
+            (machine.channel(channel).map(|channel| channel.name().clone()), proxies)
+        });
+        for proxy in &proxies {
+            self.delivery().purged(*proxy).await;
+        }
+        let deleted = self.delivery().with_dispatcher(move |dispatcher, state, _| {
+            dispatcher.delete_texts(state, channel, &proxies);
+        });
+        deleted.await;
+        if let Some(name) = name {
+            self.webhook_handle().delete_texts(&name);
+        }
     }
 
     fn records_in_memory(&self) -> u64 {
@@ -236,73 +158,208 @@ impl AdminContext {
     }
 }
 
-/// A refusal would say that nothing has changed. So what is done is reported, and the next request meets the cause.
-fn end_early(result: &Erased, why: Rejection) -> Result<(), Rejection> {
-    if result.erased + result.dead_letters > 0 { Ok(()) } else { Err(why) }
+/// One request of an erasure.
+struct Request {
+    admin: AdminContext,
+    name: Name,
+    selection: Arc<Selection>,
+    /// The records that were in memory, or that may be, when it began.
+    records_max: u64,
+    work: Work,
+    result: Erased,
 }
 
-fn all_events(channel: &Channel) -> ErasureCursor {
-    ErasureCursor {
-        channel: channel.id(),
-        from: 0,
-        end: channel.next_seq(),
-        searches: 0,
-        previous_end: 0,
+impl Request {
+    async fn run(mut self) -> Result<Erased, Rejection> {
+        let began = Instant::now();
+        while began.elapsed() < REQUEST_TIME_TARGET
+            && let Some(step) = self.work.steps.pop_front()
+        {
+            match self.take(step.clone()).await {
+                Ok(()) => {}
+                // A refusal would say that nothing has changed. So what is done is reported, and the next request
+                // meets the cause.
+                Err(why) if why.code != Code::TenureLost && self.has_changed() => {
+                    self.work.do_next([step]);
+                    break;
+                }
+                Err(why) => return Err(why),
+            }
+        }
+        let Request { admin, work, mut result, .. } = self;
+        result.not_reached = work.reach.not_reached.clone();
+        if !work.steps.is_empty() {
+            result.next = Some(admin.paused_erasures().pause(work, admin.options().incarnation));
+        }
+        Ok(result)
     }
-}
 
-fn command(channel: ChannelId, erasure: &Erasure, sequences: SeqRanges) -> Command {
-    Command::EraseEvents { channel, sequences, is_by_key: matches!(erasure, Erasure::Key(_)) }
-}
+    /// A step that fails can be taken again.
+    async fn take(&mut self, step: Step) -> Result<(), Rejection> {
+        match step {
+            Step::Schedules => self.remove_schedules().await?,
+            Step::Round(done) => self.work.begin_round(done),
+            Step::Search(place, pass) => self.begin_search(place, pass),
+            Step::Read(place, pass, channel, range) => {
+                self.read(place, pass, channel, range).await?;
+            }
+            Step::Release => self.work.release(),
+            Step::EraseHeld => self.work.erase_held(),
+            Step::Unlink => self.work.links = Arc::default(),
+            Step::Erase(role, channel, events) => self.erase(role, channel, events).await?,
+            Step::Texts(place) => self.delete_texts(&place).await?,
+        }
+        Ok(())
+    }
 
-/// The places that are known to get copies of a channel's events. What the caller may not see has no name.
-fn other_places(machine: &Machine, channel: &Channel, caller: &Principal) -> Vec<String> {
-    let name = channel.name();
-    let is_monitor = caller.meets(Need::Monitor);
-    let named = |kind: &str, name: &dyn std::fmt::Display, is_visible: bool| {
-        if is_visible {
-            format!("the {kind} '{name}'")
+    fn has_changed(&self) -> bool {
+        !self.result.dry_run && (self.result.total() > 0 || !self.result.schedules.is_empty())
+    }
+
+    fn is_by_key(&self) -> bool {
+        matches!(*self.selection, Selection::Key(_))
+    }
+
+    async fn remove_schedules(&mut self) -> Result<(), Rejection> {
+        let found = self.admin.judge_schedules(&self.name, self.selection.clone()).await?;
+        self.note_unseen(found.unseen_names);
+        for name in found.undecided {
+            self.work
+                .reach
+                .leave(format!("the schedule '{name}', for whose event the filter fails"));
+        }
+        for name in found.selected {
+            if !self.result.dry_run {
+                // It may have been removed meanwhile.
+                let Ok(removal) = self.admin.schedule_removal(&self.name, &name) else { continue };
+                self.admin.execute(removal).await?;
+            }
+            self.result.schedules.push(name);
+        }
+        Ok(())
+    }
+
+    fn begin_search(&mut self, place: Place, pass: Pass) {
+        let found = self.admin.replica().read(|machine| {
+            machine.channel_by_name(&place.name).map(|channel| (channel.id(), channel.next_seq()))
+        });
+        let Some((channel, end)) = found else { return };
+        let from = self.work.searched.insert((channel, pass), end).unwrap_or(0);
+        self.work.do_next((from < end).then_some(Step::Read(place, pass, channel, from..end)));
+    }
+
+    async fn read(
+        &mut self,
+        place: Place,
+        pass: Pass,
+        channel: ChannelId,
+        range: Range<Seq>,
+    ) -> Result<(), Rejection> {
+        let (admin, role, end) = (&self.admin, place.role, range.end);
+        let (origin, first_job) = admin.replica().read(|machine| {
+            find_channel(machine, &self.name).map(|own| (admin.origin(own), own.first_retained()))
+        })?;
+        let sought = (&*self.selection, &self.work.reach);
+        let page = admin.read_erasable(sought, (role, pass), channel, range).await?;
+        let (selection, links) = (self.selection.clone(), self.work.links.clone());
+        let (queue, judged, events) = (self.name.clone(), place.clone(), page.events);
+        let found = off_runtime(move || {
+            let (selection, links) = (&*selection, &*links);
+            let judge = Judge { selection, links, queue: &queue, origin: &origin, place: &judged };
+            judge.judge(pass, &events)
+        })
+        .await?;
+
+        // The other passes read the same events again.
+        if matches!(pass, Pass::Selected | Pass::Results) {
+            for mut event in page.unreadable {
+                if role != Role::Own {
+                    event.reason = format!("{} (in channel '{}')", event.reason, place.name);
+                }
+                self.work.keeps_held |= pass == Pass::Results;
+                self.result.unreadable.push(event);
+            }
+        }
+        let errors = &mut self.result.filter_errors;
+        errors.count += found.errors.count;
+        errors.latest = found.errors.latest.or(errors.latest.take());
+        self.note_unseen(found.unseen_names);
+        if found.oldest_unlinked.is_some_and(|seq| seq < first_job) {
+            let which = if self.is_by_key() { "results without a key" } else { "results" };
+            self.work.reach.leave(format!(
+                "the {which} in channel '{}' whose jobs have left the history",
+                place.name
+            ));
+        }
+        let rest = Step::Read(place, pass, channel, page.next..end);
+        self.work.do_next((page.next < end).then_some(rest));
+        match pass {
+            Pass::Selected | Pass::Tasks => {
+                self.work.found(role, channel, found.events, found.links)
+            }
+            // Such a record may be all that leads to an unreadable result.
+            Pass::Records if self.work.keeps_held => {}
+            Pass::Copies | Pass::Results | Pass::Records => {
+                let is_any = !found.events.is_empty();
+                self.work.do_next(is_any.then_some(Step::Erase(role, channel, found.events)));
+            }
+        }
+        Ok(())
+    }
+
+    fn note_unseen(&mut self, unseen: Option<Vec<String>>) {
+        if let Some(unseen) = unseen {
+            let so_far = self.result.unseen_names.get_or_insert_with(|| unseen.clone());
+            so_far.retain(|name| unseen.contains(name));
+        }
+    }
+
+    async fn erase(
+        &mut self,
+        role: Role,
+        channel: ChannelId,
+        mut events: SeqRanges,
+    ) -> Result<(), Rejection> {
+        let count = if self.result.dry_run {
+            if matches!(role, Role::Forwarded | Role::Results) {
+                let counted = self.work.counted.entry(channel).or_default();
+                events.remove_all(counted);
+                counted.insert_all(&events);
+            }
+            events.count()
         } else {
-            format!("a {kind} that you may not see")
-        }
-    };
-    let of_channel = |other: &Name| named("channel", other, caller.meets(Need::View(other)));
-    let mut places = vec!["backups that were made before".to_string()];
-    for (url, _) in machine.archives() {
-        places
-            .push(format!("{}, until it is pruned", named("continuous archive", url, is_monitor)));
+            let first = self.admin.first_to_erase(channel, &events);
+            events.remove_all(&first);
+            let count = self.admin.erase(channel, first, self.is_by_key()).await?;
+            self.admin.await_sealing(self.records_max.saturating_add(RECORDS_ADDED_MAX)).await;
+            self.work.do_next((!events.is_empty()).then_some(Step::Erase(role, channel, events)));
+            count
+        };
+        *match role {
+            Role::Own => &mut self.result.erased,
+            Role::Letters => &mut self.result.dead_letters,
+            Role::Forwarded => &mut self.result.forwarded,
+            Role::Results => &mut self.result.results,
+        } += count;
+        Ok(())
     }
-    for bridge in machine.bridges() {
-        for leg in bridge.spec().legs.iter().filter(|leg| leg.local == *name) {
-            let how = if leg.way == Direction::Export { "gets" } else { "sends" };
-            let bridge = named("bridge", bridge.name(), is_monitor);
-            places.push(format!("the cluster that {how} these events over {bridge}"));
+
+    async fn delete_texts(&mut self, place: &Place) -> Result<(), Rejection> {
+        let is_by_key = self.is_by_key();
+        let found = self.admin.replica().read(|machine| {
+            let (channel, sequences) =
+                (machine.channel_by_name(&place.name)?.id(), SeqRanges::new());
+            let command = Command::EraseEvents { channel, sequences, is_by_key };
+            let has_texts = place.role == Role::Own || machine.proxies(channel).next().is_some();
+            Some((channel, has_texts && machine.check_protection(&command).is_ok()))
+        });
+        match found.filter(|_| !self.result.dry_run) {
+            Some((channel, true)) => {
+                self.admin.erase(channel, SeqRanges::new(), is_by_key).await?;
+            }
+            Some((channel, false)) => self.admin.delete_soft_texts(channel).await,
+            None => {}
         }
+        Ok(())
     }
-    let is_exported =
-        machine.bridges().flat_map(|bridge| &bridge.spec().legs).any(|leg| leg.local == *name);
-    for proxy in machine.proxies(channel.id()) {
-        if let Some(target) = proxy.qos().dead_letter_channel() {
-            places.push(format!(
-                "{}, which gets the dead letters of proxy '{}'",
-                of_channel(target),
-                proxy.name()
-            ));
-        }
-        if machine.webhook(proxy.id()).is_some() {
-            places.push(format!("the receiver of the webhook '{}'", proxy.name()));
-        }
-        if is_of_bridge(proxy.name()) && !is_exported {
-            places.push(format!(
-                "the cluster that imports these events through proxy '{}'",
-                proxy.name()
-            ));
-        }
-    }
-    let results = aqueduct_client::unstable::results::channel_of(name);
-    if let Some(results) = results.filter(|results| machine.channel_by_name(results).is_some()) {
-        places.push(format!("{}, which has the results of the jobs", of_channel(&results)));
-    }
-    places.dedup();
-    places
 }

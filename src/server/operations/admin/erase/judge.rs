@@ -1,0 +1,234 @@
+//! Decides whether an erasure means an event: by the event itself, or by its link to one that was found.
+
+use std::collections::BTreeSet;
+
+use aqueduct_client::unstable::results;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::places::{Place, Role};
+use crate::core::filter::{Filter, Names, Origin, Subject};
+use crate::core::machine::SubjectKey;
+use crate::operations::admin::job_status::id_of;
+use crate::operations::admin::scan::count_error;
+use crate::types::unstable::read_key;
+use crate::types::{Event, EventBytes, FilterErrors, Name, PayloadKey, Seq, SeqRanges, Value};
+use crate::wire::admin::RetainedEvent;
+
+/// What a search of a channel looks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Pass {
+    /// The events that have the key, or pass the filter.
+    Selected,
+    /// Django's records whose tasks pass the filter. They outlast the tasks, and lead to their results.
+    Tasks,
+    /// Forwarded copies of found events. A copy lacks the default id of its original, so a filter can miss it.
+    Copies,
+    /// The results, failures and progress of found jobs, or with the key.
+    Results,
+    /// Django's records of them. They go after the results, which may be found only through them.
+    Records,
+}
+
+/// The key or the filter of an erasure.
+pub(super) enum Selection {
+    Key(String),
+    Filter(Filter),
+}
+
+/// What leads from found events to their copies and results. It has only hashes and positions.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Links {
+    jobs: BTreeSet<SubjectKey>,
+    payloads: BTreeSet<PayloadKey>,
+}
+
+impl Links {
+    pub fn count(&self) -> usize {
+        self.jobs.len().max(self.payloads.len())
+    }
+
+    pub fn add(&mut self, more: Links) {
+        self.jobs.extend(more.jobs);
+        self.payloads.extend(more.payloads);
+    }
+}
+
+/// No name has a slash, so different jobs give different texts.
+fn job(queue: &str, id: &str) -> SubjectKey {
+    SubjectKey::of(&format!("{queue}/{id}"))
+}
+
+/// What one step of a search has found.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub events: SeqRanges,
+    pub links: Links,
+    pub errors: FilterErrors,
+    /// The names in the filter that no event had, unless there was none.
+    pub unseen_names: Option<Vec<String>>,
+    /// The oldest job with a result that only the job itself could show to be meant.
+    pub oldest_unlinked: Option<Seq>,
+}
+
+/// Judges the events of one step.
+pub(super) struct Judge<'a> {
+    pub selection: &'a Selection,
+    pub links: &'a Links,
+    /// The channel that the erasure names.
+    pub queue: &'a Name,
+    pub origin: &'a Origin,
+    pub place: &'a Place,
+}
+
+impl Judge<'_> {
+    pub fn judge(&self, pass: Pass, events: &[(RetainedEvent, PayloadKey)]) -> Findings {
+        let mut found = Findings::default();
+        let names = match self.selection {
+            Selection::Key(_) => Names::default(),
+            Selection::Filter(filter) => Names::read_by(filter),
+        };
+        for (event, payload) in events {
+            let is_meant = match pass {
+                Pass::Selected => self.is_selected(event, &names, &mut found.errors),
+                Pass::Tasks => {
+                    found.links.jobs.extend(self.selected_task(&event.event, &names));
+                    false
+                }
+                Pass::Copies => self.links.payloads.contains(payload),
+                Pass::Results | Pass::Records => self.is_of_job(pass, &event.event, &mut found),
+            };
+            if is_meant {
+                found.events.insert(event.seq);
+            }
+            if is_meant && pass == Pass::Selected {
+                self.link(event, *payload, &mut found.links);
+            }
+        }
+        if names.searched() > 0 {
+            found.unseen_names = Some(names.unseen().map(String::from).collect());
+        }
+        found
+    }
+
+    fn is_selected(&self, event: &RetainedEvent, names: &Names, errors: &mut FilterErrors) -> bool {
+        let filter = match self.selection {
+            Selection::Key(key) => return has_key(&event.event, key),
+            Selection::Filter(filter) => filter,
+        };
+        // A copy is judged as its original, because a default id or sequence would name another event.
+        let seq = match self.place.role {
+            Role::Own => event.seq,
+            Role::Letters => event.dead_letter.as_ref().map_or(event.seq, |letter| letter.seq),
+            Role::Forwarded | Role::Results => 0,
+        };
+        let subject = Subject::new(&event.event, self.origin, seq);
+        names.search(&subject);
+        let evaluation = filter.evaluate(&subject);
+        let passes = evaluation.passes();
+        // An event that lacks the value is not among those that are meant.
+        if let Some(error) = evaluation.error.filter(|error| !error.is_unknown()) {
+            count_error(errors, if seq == 0 { event.seq } else { seq }, &error);
+            if let Some(error) = errors.latest.as_mut().filter(|_| seq == 0) {
+                // The caller may lack the right to read that channel.
+                error.message = format!("{}, in channel '{}'", error.kind, self.place.name);
+            }
+        }
+        passes
+    }
+
+    fn link(&self, event: &RetainedEvent, payload: PayloadKey, links: &mut Links) {
+        let id = id_of(event);
+        links.payloads.insert(payload);
+        links.jobs.insert(job(self.place.base.as_str(), &id));
+        // A forwarded job has kept its own id, and may have left a failure where it came from.
+        if self.place.role == Role::Forwarded
+            && event.event.decode().is_ok_and(|event| event.id().is_some())
+        {
+            links.jobs.insert(job(self.queue.as_str(), &id));
+        }
+    }
+
+    /// The job of one of Django's records, if its task passes the filter.
+    fn selected_task(&self, record: &EventBytes, names: &Names) -> Option<SubjectKey> {
+        let Selection::Filter(filter) = self.selection else { return None };
+        let record = record.decode().ok()?;
+        let task = Task::of(&record).filter(|task| self.queue_of(task) == self.queue.as_str())?;
+        let event = task.event(&record)?;
+        let subject = Subject::new(&event, self.origin, 0);
+        names.search(&subject);
+        let own = Names::read_by(filter);
+        own.search(&subject);
+        // The task may have had attributes that its record lacks, so their absence proves nothing.
+        let is_sure = own.unseen().all(|name| name.starts_with("data"));
+        (is_sure && filter.evaluate(&subject).passes()).then(|| job(self.queue.as_str(), &task.id))
+    }
+
+    fn queue_of(&self, task: &Task<'_>) -> String {
+        let prefix = self.place.base.as_str().strip_suffix(results::DJANGO_SUFFIX);
+        format!("{}.{}", prefix.unwrap_or_default(), task.queue)
+    }
+
+    /// Whether an event in a channel of results belongs to a job that is meant.
+    fn is_of_job(&self, pass: Pass, bytes: &EventBytes, found: &mut Findings) -> bool {
+        let Ok(event) = bytes.decode() else { return false };
+        let task = Task::of(&event);
+        if task.is_some() != (pass == Pass::Records) {
+            return false;
+        }
+        let base = self.place.base.as_str();
+        let named = results::named_job(&event);
+        let queue = match (&task, named) {
+            (Some(task), _) => self.queue_of(task),
+            (None, Some((queue, _))) => queue.into(),
+            (None, None) => {
+                base.strip_suffix(results::SUFFIX).unwrap_or(self.queue.as_str()).into()
+            }
+        };
+        let is_own = queue == self.queue.as_str();
+        let id =
+            task.as_ref().map_or_else(|| results::id_of_job(&event), |task| Some(task.id.as_str()));
+        let is_linked = id.is_some_and(|id| self.links.jobs.contains(&job(&queue, id)));
+        // The key decides, because a job of another key may have had the same id.
+        if let (Selection::Key(key), Some(own)) = (self.selection, read_key(bytes.as_bytes())) {
+            return own == key.as_str() && (is_own || is_linked);
+        }
+        let has_records = base.ends_with(results::DJANGO_SUFFIX);
+        if let Some((_, seq)) = named.filter(|_| is_own && !is_linked && !has_records) {
+            found.oldest_unlinked = Some(found.oldest_unlinked.map_or(seq, |known| known.min(seq)));
+        }
+        is_linked
+    }
+}
+
+fn has_key(event: &EventBytes, key: &str) -> bool {
+    read_key(event.as_bytes()).as_deref() == Some(key)
+}
+
+/// What one of Django's records says about its task.
+#[derive(Deserialize)]
+struct Task<'a> {
+    id: String,
+    path: String,
+    queue: String,
+    priority: i16,
+    #[serde(borrow)]
+    call: &'a RawValue,
+}
+
+impl<'a> Task<'a> {
+    fn of(record: &'a Event) -> Option<Task<'a>> {
+        let is_record = record.event_type() == Some(results::DJANGO_RECORD);
+        is_record.then(|| serde_json::from_slice(&record.body).ok()).flatten()
+    }
+
+    /// The task's event, as far as its record tells.
+    fn event(&self, record: &Event) -> Option<EventBytes> {
+        let mut event = record.clone().with_type(self.path.as_str()).with_subject("");
+        event.header.variable.retain(|(name, _)| name != "id" && name != "time");
+        event.header.variable.push(("id".into(), Value::Text(self.id.clone())));
+        event.body = bytes::Bytes::copy_from_slice(self.call.get().as_bytes());
+        event.priority = self.priority;
+        event.encode().ok()
+    }
+}

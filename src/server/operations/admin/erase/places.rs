@@ -1,0 +1,216 @@
+//! Finds the places that can have copies of a channel's events, and says which of them an erasure does not reach.
+
+use std::collections::BTreeSet;
+
+use aqueduct_client::unstable::results;
+
+use crate::core::access::{Need, Principal};
+use crate::core::machine::{Channel, Command, Machine, UserData, is_of_bridge};
+use crate::types::{Direction, Name, Right, SeqRanges};
+
+/// Why a channel is searched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// The erasure names it.
+    Own,
+    /// It has the dead letters of that channel.
+    Letters,
+    /// Dead letters were forwarded to it, or a task has moved events there.
+    Forwarded,
+    /// Workers store results in it.
+    Results,
+}
+
+/// A channel that an erasure searches. One of dead letters may come to exist meanwhile, so it has no id.
+#[derive(Debug, Clone)]
+pub(super) struct Place {
+    pub name: Name,
+    /// The channel itself, or the one whose dead letters it has.
+    pub base: Name,
+    pub role: Role,
+}
+
+/// What an erasure covers.
+#[derive(Debug, Default)]
+pub(super) struct Reach {
+    pub has_schedules: bool,
+    pub has_texts: bool,
+    pub places: Vec<Place>,
+    /// In words. What the caller may not see has no name.
+    pub not_reached: Vec<String>,
+}
+
+impl Reach {
+    /// Decides what becomes of each kind of data that commands store. A new kind does not compile without that.
+    pub fn of(machine: &Machine, channel: &Channel, caller: &Principal, is_by_key: bool) -> Reach {
+        let mut survey = Survey { machine, caller, is_by_key, reach: Reach::default() };
+        survey.reach.not_reached.push("backups that were made before".into());
+        for (url, _) in machine.archives() {
+            let archive = named("continuous archive", url, caller.meets(Need::Monitor));
+            survey.reach.not_reached.push(format!("{archive}, until it is pruned"));
+        }
+        for kind in UserData::ALL {
+            match kind {
+                UserData::Events => survey.add(channel, Role::Own),
+                UserData::Copies => survey.add_forwarded(),
+                UserData::Template => survey.reach.has_schedules = true,
+                UserData::FailureTexts => survey.reach.has_texts = true,
+                // They go with their events or at their time, and keep ids and versions true until then.
+                UserData::Hashes => {}
+                // No event goes into them.
+                UserData::Credentials => {}
+            }
+        }
+        // To the machine, a result is an event like any other.
+        survey.add_results();
+        survey.reach
+    }
+
+    /// The places with this role.
+    pub fn with(&self, role: Role) -> impl Iterator<Item = &Place> {
+        self.places.iter().filter(move |place| place.role == role)
+    }
+
+    /// The channels in which the erased events can be jobs. The first is the one that the erasure names.
+    pub fn queues(&self) -> impl Iterator<Item = &Name> {
+        let of_jobs = self.places.iter().filter(|place| place.role != Role::Results);
+        of_jobs.filter(|place| place.name == place.base).map(|place| &place.name)
+    }
+
+    /// Adds a place that is not reached, unless it is listed.
+    pub fn leave(&mut self, place: String) {
+        if !self.not_reached.contains(&place) {
+            self.not_reached.push(place);
+        }
+    }
+}
+
+struct Survey<'a> {
+    machine: &'a Machine,
+    caller: &'a Principal,
+    is_by_key: bool,
+    reach: Reach,
+}
+
+impl Survey<'_> {
+    /// Adds a channel with its dead letters, and lists the ways by which its events leave the cluster.
+    fn add(&mut self, channel: &Channel, role: Role) {
+        let name = channel.name();
+        let of_letters = if role == Role::Own { Role::Letters } else { role };
+        self.reach.places.extend([
+            Place { name: name.clone(), base: name.clone(), role },
+            Place { name: name.dead_letter(), base: name.clone(), role: of_letters },
+        ]);
+        let machine = self.machine;
+        for channel in [Some(channel), machine.channel_by_name(&name.dead_letter())] {
+            channel.into_iter().for_each(|channel| self.list_exits(channel, role));
+        }
+    }
+
+    /// Adds another channel if the caller may erase in it. `what` says what it has.
+    fn add_other(&mut self, channel: &Channel, role: Role, what: &str) {
+        let name = channel.name();
+        if self.reach.places.iter().any(|place| place.name == *name) {
+            return;
+        }
+        let (sequences, is_by_key) = (SeqRanges::new(), self.is_by_key);
+        let command = Command::EraseEvents { channel: channel.id(), sequences, is_by_key };
+        let why = if !self.caller.meets(Need::AnyOf(&[Right::Manage], name)) {
+            "you lack the right `manage` on it".into()
+        } else if let Err(refusal) = self.machine.check_protection(&command) {
+            refusal.message
+        } else {
+            return self.add(channel, role);
+        };
+        let channel = named("channel", name, self.caller.meets(Need::View(name)));
+        self.reach.leave(format!("{channel}, which {what}: {why}"));
+    }
+
+    /// Follows dead letters and move tasks from channel to channel.
+    fn add_forwarded(&mut self) {
+        let machine = self.machine;
+        // A proxy may have had another `dead_letter_channel` before.
+        let mut earlier = BTreeSet::new();
+        for channel in machine.channels() {
+            let origins = channel.provenances().filter_map(|(_, past)| past.failed_in.as_ref());
+            earlier.extend(origins.map(|origin| (&origin.channel, channel.name())));
+        }
+        let mut index = 0;
+        while let Some(place) = self.reach.places.get(index).cloned() {
+            index += 1;
+            let Some(source) = machine.channel_by_name(&place.name) else { continue };
+            let known = earlier.iter().filter(|(origin, _)| **origin == place.name);
+            let mut targets = Vec::from_iter(known.map(|(_, target)| (*target).clone()));
+            for proxy in machine.proxies(source.id()) {
+                targets.extend(proxy.qos().dead_letter_channel().cloned());
+                let tasks = machine.move_tasks_of(source.id(), proxy.name()).into_iter();
+                targets.extend(tasks.filter_map(|task| Some(task.spec.destination?.channel)));
+            }
+            for target in targets.iter().filter_map(|name| machine.channel_by_name(name)) {
+                self.add_other(target, Role::Forwarded, "gets dead letters or moved events");
+            }
+        }
+    }
+
+    fn add_results(&mut self) {
+        let machine = self.machine;
+        let queues = Vec::from_iter(self.reach.queues().cloned());
+        for channel in machine.channels() {
+            if queues.iter().any(|queue| may_have_results_of(machine, channel, queue)) {
+                self.add_other(channel, Role::Results, "may have the results of the jobs");
+            }
+        }
+    }
+
+    fn list_exits(&mut self, channel: &Channel, role: Role) {
+        let (machine, name) = (self.machine, channel.name());
+        let events = match role {
+            Role::Own => "these events".into(),
+            _ => format!("the events of channel '{name}'"),
+        };
+        let mut is_bridged = false;
+        for bridge in machine.bridges() {
+            for leg in bridge.spec().legs.iter().filter(|leg| leg.local == *name) {
+                let how = if leg.way == Direction::Export { "gets" } else { "sends" };
+                let bridge = named("bridge", bridge.name(), self.caller.meets(Need::Monitor));
+                self.reach.leave(format!("the cluster that {how} {events} over {bridge}"));
+                is_bridged = true;
+            }
+        }
+        for proxy in machine.proxies(channel.id()) {
+            let own = proxy.name();
+            if machine.webhook(proxy.id()).is_some() {
+                self.reach
+                    .leave(format!("the receiver of the webhook '{own}' of channel '{name}'"));
+            }
+            if is_of_bridge(own) && !is_bridged {
+                self.reach
+                    .leave(format!("the cluster that imports {events} through proxy '{own}'"));
+            }
+        }
+    }
+}
+
+/// A worker can be given any channel for its results. One that is named after another queue is taken for that
+/// queue's alone, because an erasure would otherwise read all results in the cluster.
+fn may_have_results_of(machine: &Machine, channel: &Channel, queue: &Name) -> bool {
+    let name = channel.name().as_str();
+    if let Some(prefix) = name.strip_suffix(results::DJANGO_SUFFIX) {
+        return queue.as_str().strip_prefix(prefix).is_some_and(|rest| rest.starts_with('.'));
+    }
+    let owner = name.strip_suffix(results::SUFFIX).and_then(|owner| Name::new(owner).ok());
+    if let Some(owner) = owner.filter(|owner| machine.channel_by_name(owner).is_some()) {
+        return owner == *queue;
+    }
+    let kinds = [results::RESULT, results::FAILURE, results::PROGRESS];
+    channel.keeps_last()
+        && channel.offered_types().any(|(_, of, _)| kinds.contains(&of.kind.as_str()))
+}
+
+fn named(kind: &str, name: &dyn std::fmt::Display, is_visible: bool) -> String {
+    if is_visible {
+        format!("the {kind} '{name}'")
+    } else {
+        format!("a {kind} that you may not see")
+    }
+}

@@ -1,0 +1,153 @@
+//! Reads the next events of a channel that an erasure searches, and the events of its schedules.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::judge::{Pass, Selection};
+use super::places::{Reach, Role};
+use crate::core::cron;
+use crate::core::filter::{Names, Subject};
+use crate::core::machine::{Channel, Machine};
+use crate::operations::admin::context::AdminContext;
+use crate::operations::admin::qos::find_channel;
+use crate::operations::admin::scan::{Candidates, Criteria, as_listed, off_runtime};
+use crate::types::unstable::read_key;
+use crate::types::{ChannelId, Name, PayloadKey, Rejection, Seq};
+use crate::wire::admin::{RetainedEvent, UnreadableEvent};
+
+/// Some events of a channel.
+#[derive(Default)]
+pub(super) struct Page {
+    pub events: Vec<(RetainedEvent, PayloadKey)>,
+    pub unreadable: Vec<UnreadableEvent>,
+    /// Where the search goes on.
+    pub next: Seq,
+}
+
+/// What an erasure makes of a channel's schedules.
+#[derive(Default)]
+pub(super) struct Schedules {
+    pub selected: Vec<Name>,
+    /// Those for whose events the filter fails.
+    pub undecided: Vec<Name>,
+    /// The names in the filter that none of their events has, unless there is no schedule.
+    pub unseen_names: Option<Vec<String>>,
+}
+
+impl AdminContext {
+    /// The first events in a range that an erasure may mean.
+    pub(super) async fn read_erasable(
+        &self,
+        (selection, reach): (&Selection, &Reach),
+        (role, pass): (Role, Pass),
+        id: ChannelId,
+        range: Range<Seq>,
+    ) -> Result<Page, Rejection> {
+        if let (Selection::Key(key), Role::Own | Role::Letters) = (selection, role) {
+            return self.read_with_key(id, key, range).await;
+        }
+        let is_of_copies = role == Role::Forwarded && pass == Pass::Selected;
+        let found = self.replica().read(|machine| {
+            let channel = machine.channel(id)?;
+            let page = Candidates::new(machine, channel, self.origin(channel), None, range.clone());
+            let last = page.passed_from(range.start).last;
+            let slots = channel.slots_from(range.start).take_while(|(seq, _)| *seq <= last);
+            let slots = slots
+                .filter(|(seq, _)| !is_of_copies || may_be_copy(machine, reach, channel, *seq));
+            Some((page, BTreeMap::from_iter(slots.map(|(seq, slot)| (seq, slot.key())))))
+        });
+        let Some((candidates, payloads)) = found else {
+            return Ok(Page { next: range.end, ..Page::default() });
+        };
+        let read = self.scan(candidates, Criteria::default()).await?;
+        let with_payload = |event: RetainedEvent| payloads.get(&event.seq).map(|key| (event, *key));
+        let events = read.events.into_iter().filter_map(with_payload).collect();
+        Ok(Page { events, unreadable: read.unreadable, next: read.next })
+    }
+
+    async fn read_with_key(
+        &self,
+        id: ChannelId,
+        key: &str,
+        range: Range<Seq>,
+    ) -> Result<Page, Rejection> {
+        let found = self.replica().keys().events(id, key, range, usize::MAX).await?;
+        let unreadable = found.unreadable.into_iter();
+        let unreadable = unreadable.map(|(seq, why)| UnreadableEvent::new(seq, why)).collect();
+        let events = self.replica().read(|machine| {
+            let Some(channel) = machine.channel(id) else { return Vec::new() };
+            let origin = self.origin(channel);
+            let listed = found.events.into_iter().map(|event| {
+                let payload = event.1.key();
+                (as_listed(machine, channel, &origin, event), payload)
+            });
+            listed.collect()
+        });
+        Ok(Page { events, unreadable, next: found.next })
+    }
+
+    /// Judges the event that each schedule of a channel would publish.
+    pub(super) async fn judge_schedules(
+        &self,
+        name: &Name,
+        selection: Arc<Selection>,
+    ) -> Result<Schedules, Rejection> {
+        let (origin, schedules) = self.replica().read(|machine| {
+            let channel = find_channel(machine, name)?;
+            let own = machine.schedules().filter(|(of, ..)| of.id() == channel.id());
+            let own = own.map(|(_, name, schedule)| (name.clone(), schedule.definition.clone()));
+            Ok::<_, Rejection>((self.origin(channel), Vec::from_iter(own)))
+        })?;
+        let now = self.date();
+        off_runtime(move || {
+            let mut found = Schedules::default();
+            let names = match &*selection {
+                Selection::Key(_) => Names::default(),
+                Selection::Filter(filter) => Names::read_by(filter),
+            };
+            for (name, definition) in schedules {
+                let event = cron::event(&name, &definition, now, "").ok().and_then(|mut event| {
+                    // A filter on the time chooses some events of a schedule, and not the schedule.
+                    event.header.variable.retain(|(attribute, _)| attribute != "time");
+                    event.encode().ok()
+                });
+                let verdict = event.and_then(|event| match &*selection {
+                    Selection::Key(key) => {
+                        Some(read_key(event.as_bytes()).as_deref() == Some(key.as_str()))
+                    }
+                    Selection::Filter(filter) => {
+                        let subject = Subject::new(&event, &origin, 0);
+                        names.search(&subject);
+                        let evaluation = filter.evaluate(&subject);
+                        let passes = evaluation.passes();
+                        let is_clear = evaluation.error.is_none_or(|error| error.is_unknown());
+                        (passes || is_clear).then_some(passes)
+                    }
+                });
+                match verdict {
+                    Some(true) => found.selected.push(name),
+                    Some(false) => {}
+                    None => found.undecided.push(name),
+                }
+            }
+            if names.searched() > 0 {
+                found.unseen_names = Some(names.unseen().map(String::from).collect());
+            }
+            found
+        })
+        .await
+    }
+}
+
+/// False for an event that is known to have been published in this channel, or to come from one that the erasure is
+/// not about. The same key may mean somebody else there.
+fn may_be_copy(machine: &Machine, reach: &Reach, channel: &Channel, seq: Seq) -> bool {
+    let letter = channel.dead_letter(seq);
+    let failed = letter.and_then(|letter| Some((machine.channel(letter.channel)?, letter.seq)));
+    let (channel, seq) = failed.unwrap_or((channel, seq));
+    let first = channel.first_seq_of_replay(seq).unwrap_or(seq);
+    let origin = channel.provenance(first).and_then(|past| past.failed_in.as_ref());
+    channel.slot(first).is_none_or(|slot| slot.mark.again)
+        && origin.is_none_or(|origin| reach.queues().any(|queue| *queue == origin.channel))
+}
