@@ -1,6 +1,10 @@
 //! What several targets share.
 
+mod memory;
+
 use aqueduct::unstable::machine::{Machine, SnapshotError};
+
+pub use self::memory::{MEMORY_BYTES, limit_memory};
 
 /// Splits at the first `separator`. Without one, the second part is empty.
 pub fn split(input: &[u8], separator: u8) -> (&[u8], &[u8]) {

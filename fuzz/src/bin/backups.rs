@@ -10,6 +10,8 @@ use crc32fast::hash;
 use serde_json::Value;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    // The restored storage is in memory, with the tables of sled.
+    aqueduct_fuzz::limit_memory(input, 256 << 20);
     restore(input);
     if let Some(backup) = corrected(input) {
         restore(&backup);

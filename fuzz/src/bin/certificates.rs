@@ -4,6 +4,7 @@
 use aqueduct::unstable::client::tls::{Certificate, Pem, date};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    aqueduct_fuzz::limit_memory(input, aqueduct_fuzz::MEMORY_BYTES);
     check(input);
     if let Ok(pem) = Pem::parse("the input".into(), input) {
         let _ = pem.key();

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use hyper::header::{HeaderName, HeaderValue};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    aqueduct_fuzz::limit_memory(input, aqueduct_fuzz::MEMORY_BYTES);
     let mut events = Vec::from_iter(Event::from_cloud_event(input));
     let _ = Event::read_cloud_event_batch(input, &mut |event| {
         events.extend(event);

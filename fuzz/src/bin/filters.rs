@@ -9,6 +9,11 @@ use aqueduct::unstable::types::{Event, EventBytes, Interest, OnFilterError, Subs
 use bytes::Bytes;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    // Functions may make as much text as an evaluation has steps.
+    aqueduct_fuzz::limit_memory(
+        input,
+        4 * aqueduct::unstable::filter::limits::EVALUATION_STEPS_MAX,
+    );
     let (text, rest) = aqueduct_fuzz::split(input, 0);
     let Ok(text) = str::from_utf8(text) else { return };
     let parsed = Filter::parse_unchecked(text);

@@ -13,6 +13,7 @@ use futures::FutureExt;
 use tokio::io::AsyncReadExt;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    aqueduct_fuzz::limit_memory(input, aqueduct_fuzz::MEMORY_BYTES);
     let Some((&kind, body)) = input.split_first() else { return };
     let body = Bytes::copy_from_slice(body);
     assert_eq!(read(input, 0), read(input, input.len() / 2));

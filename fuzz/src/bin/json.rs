@@ -6,6 +6,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    aqueduct_fuzz::limit_memory(input, aqueduct_fuzz::MEMORY_BYTES);
     let Ok(text) = str::from_utf8(input) else { return };
     let is_json = serde_json::from_str::<&RawValue>(text).is_ok();
     assert_eq!(find_in_json(text, &[vec![], vec![json!("a")], vec![json!(0)]]).is_some(), is_json);

@@ -10,6 +10,7 @@ use aqueduct_fuzz::{headers, split};
 const NOW: Duration = Duration::from_secs(1_801_396_800);
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    aqueduct_fuzz::limit_memory(input, aqueduct_fuzz::MEMORY_BYTES);
     let (head, body) = split(input, 0);
     let (uri, lines) = split(head, b'\n');
     let mut request = hyper::Request::post(uri);

@@ -6,6 +6,7 @@ use aqueduct::unstable::types::{Header, WebhookUrl, parse};
 use hyper::header::HeaderValue;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    aqueduct_fuzz::limit_memory(input, aqueduct_fuzz::MEMORY_BYTES);
     let Ok(text) = str::from_utf8(input) else { return };
     if let Ok(url) = text.parse::<WebhookUrl>() {
         assert_eq!(url.expose().parse().as_ref(), Ok(&url));
