@@ -5,10 +5,11 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
+use aqueduct::unstable::filter::{Filter, Origin, Subject};
 use aqueduct::unstable::machine::{Batch, Machine};
 use aqueduct::unstable::node::config;
 use aqueduct::unstable::transport::FrameReader;
-use aqueduct::unstable::types::limits;
+use aqueduct::unstable::types::{Event, limits};
 use aqueduct::unstable::wire::{ClientMessage, EventsBlock, Greeting, Hello, ServerMessage};
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -145,5 +146,55 @@ proptest! {
             config::load_settings(None, [], &flags).is_ok()
         });
         prop_assert!(held <= 1 << 20, "{held} bytes for {} of text", text.len());
+    }
+}
+
+#[test]
+fn a_file_of_settings_costs_little_at_its_limit_and_is_refused_beyond() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let load = |path: &std::path::Path| config::load_settings(Some(path), [], &[]).err().unwrap();
+    let tables = (0..1000).map(|n| format!("k{n}{}=1\n", ".a".repeat(29)));
+    let mut text = String::from_iter(tables);
+    text += &"#".repeat(limits::SETTINGS_BYTES_MAX - text.len());
+    std::fs::write(file.path(), &text).unwrap();
+    let held = peak(|| assert!(load(file.path()).to_string().contains("unknown setting")));
+    assert!(held <= 80 << 20, "{held}");
+    std::fs::write(file.path(), text + "#").unwrap();
+    for path in [file.path(), "/dev/zero".as_ref()] {
+        let held = peak(|| assert!(load(path).to_string().contains("larger than 64 KiB")));
+        assert!(held <= 1 << 20, "{held}");
+    }
+}
+
+#[test]
+fn the_text_of_a_filter_costs_little_at_its_limit_and_beyond() {
+    let shapes = [("a IN (", "1,", "1)"), ("", "a+", "a"), ("", "(", ""), ("data", ".a", "")];
+    let patterns = [("a LIKE '", "%_", "'"), ("", "a LIKE '%é_%' OR ", "a")];
+    for (start, unit, end) in shapes.into_iter().chain(patterns) {
+        for bytes in [limits::FILTER_BYTES_MAX, 16 << 20] {
+            let units = unit.repeat((bytes - start.len() - end.len()) / unit.len());
+            let text = [start, &units, end].concat();
+            let held = peak(|| text.parse::<Filter>().map_err(|error| error.to_string()));
+            assert!(held <= 2 << 20, "{held} for {bytes} bytes of {unit}");
+        }
+    }
+}
+
+#[test]
+fn a_filter_costs_a_fixed_multiple_of_the_largest_body() {
+    let half = limits::EVENT_BYTES_CEILING / 2 - 64;
+    let bodies = [
+        format!("[{}0]", "0,".repeat(half)),
+        "[".repeat(half) + &"]".repeat(half),
+        "[".repeat(2 * half),
+    ];
+    let copies = format!("LENGTH(CONCAT({})) = 1", ["UPPER(data)"; 200].join(","));
+    let filters = ["data[0][0] = 1", "1 IN data", &copies].map(Filter::parse_unchecked);
+    let (filters, origin) = (filters.map(Result::unwrap), Origin::default());
+    for body in bodies {
+        let event = Event::of_body(body).encode().unwrap();
+        let subject = Subject::new(&event, &origin, 1);
+        let held = peak(|| filters.each_ref().map(|filter| filter.explain(&subject).is_some()));
+        assert!(held <= 16 * limits::EVENT_BYTES_CEILING, "{held}");
     }
 }

@@ -1,7 +1,7 @@
 //! A cluster of node processes on this machine, for `demo`, `bench --spawn` and the cluster tests.
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{Read, Seek, SeekFrom, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -23,6 +23,8 @@ use crate::server::node::LISTENERS;
 const LOG_FILTER: &str = "AQUEDUCT_LOG";
 /// How long a node may take from its start to its ready line.
 const READY_WITHIN: Duration = Duration::from_secs(30);
+/// How much is read of the log of a node that does not start.
+const LOG_END_BYTES: u64 = 64 << 10;
 
 /// The JSON line that a node prints on stdout once it is serving.
 #[derive(Debug, Clone, Deserialize)]
@@ -358,7 +360,7 @@ async fn launch(
             Ok((child, ready, optional_addresses(&serde_json::from_str(&line).with_context(what)?)))
         }
         outcome => {
-            let log = std::fs::read_to_string(&log_path).unwrap_or_default();
+            let log = end_of_log(&log_path).unwrap_or_default();
             let tail: Vec<_> = log.lines().rev().take(12).collect();
             let tail: String = tail.into_iter().rev().map(|l| format!("\n  {l}")).collect();
             let what = if outcome.is_err() {
@@ -369,4 +371,12 @@ async fn launch(
             bail!("node in {} {what}; the end of {}:{tail}", data_dir.display(), log_path.display())
         }
     }
+}
+
+fn end_of_log(path: &Path) -> std::io::Result<String> {
+    let (mut file, mut bytes) = (std::fs::File::open(path)?, Vec::new());
+    let start = file.metadata()?.len().saturating_sub(LOG_END_BYTES);
+    file.seek(SeekFrom::Start(start))?;
+    file.take(LOG_END_BYTES).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

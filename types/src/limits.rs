@@ -44,6 +44,16 @@ pub const LABEL_BYTES_MAX: usize = 32 << 10;
 pub const QUOTAS_MAX: usize = 256;
 /// The size of a file for `aqueduct apply`. A larger one is refused.
 pub const DEFINITIONS_BYTES_MAX: usize = 16 << 20;
+/// The tables in a file for `aqueduct apply`, with those in braces and in dotted keys. A file with more is refused.
+pub const DEFINITIONS_TABLES_MAX: usize = 200_000;
+/// The words, signs, spaces and line ends in a file for `aqueduct apply`. A quoted text or a comment counts as
+/// one, and a file with more is refused.
+pub const DEFINITIONS_TOKENS_MAX: usize = 2_000_000;
+/// The values and patterns of all users, member clusters and quotas in a file for `aqueduct apply`. A file with more
+/// is refused.
+pub const DEFINITIONS_PATTERNS_MAX: usize = 400_000;
+/// The size of a node's file of settings. A larger one is refused.
+pub const SETTINGS_BYTES_MAX: usize = 64 << 10;
 /// Schedules per cluster. One more is refused with `not_allowed`.
 pub const SCHEDULES_MAX: usize = 10_000;
 /// The events of all schedules together, which every snapshot holds. More is refused with `not_allowed`.

@@ -4,7 +4,7 @@
 //! | step | files |
 //! |---|---|
 //! | what is defined | `model`, `schedule` |
-//! | from a file | `source`, `entry`, `parse`, `secrets` |
+//! | from a file | `source`, `shape`, `entry`, `parse`, `secrets` |
 //! | from a cluster | `read`, `webhooks`, `unseen` |
 //! | what must change, and whether it can (pure) | `plan`, `delta`, `check`, `trial` |
 //! | as text (pure) | `render`, `diff` |
@@ -27,6 +27,7 @@ mod render;
 mod requests;
 mod schedule;
 mod secrets;
+mod shape;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -81,7 +82,7 @@ pub async fn export(common: &Common, flags: &Export) -> Result<Exit, Failure> {
     });
     secrets::export_urls(&mut cluster.definitions, flags.base_dir.as_deref())?;
     let text = render::file(&cluster.definitions);
-    if text.len() > limits::DEFINITIONS_BYTES_MAX {
+    if text.len() > limits::DEFINITIONS_BYTES_MAX || shape::check(&text).is_err() {
         output::warn("this export is too large for `apply`", "split it with --channels");
     }
     if common.output == Format::Table {

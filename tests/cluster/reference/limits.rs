@@ -69,6 +69,10 @@ fn the_page_of_limits_is_current() {
             LABEL_KEY_BYTES_MAX,
             LABEL_BYTES_MAX,
             DEFINITIONS_BYTES_MAX,
+            DEFINITIONS_TABLES_MAX,
+            DEFINITIONS_TOKENS_MAX,
+            DEFINITIONS_PATTERNS_MAX,
+            SETTINGS_BYTES_MAX,
             BEST_EFFORT_BYTES_MAX,
             BEST_EFFORT_EVENTS_MAX,
             BEST_EFFORT_MEMORY_BYTES

@@ -162,6 +162,19 @@ impl<'a> Entry<'a> {
         })
     }
 
+    /// How many values it has, where commas divide a text.
+    pub fn pieces(self) -> usize {
+        fn count(value: &DeValue<'_>) -> usize {
+            match value {
+                DeValue::String(text) => text.split(',').count(),
+                DeValue::Array(items) => items.iter().map(|item| count(item.get_ref())).sum(),
+                DeValue::Table(table) => table.values().map(|item| count(item.get_ref())).sum(),
+                _ => 1,
+            }
+        }
+        self.value.map_or(0, count)
+    }
+
     /// The items of a list. A single value is a list of one.
     pub fn list<T, E: Display>(self, parse: fn(&str) -> Result<T, E>) -> Result<Vec<T>, Fault> {
         let Some(DeValue::Array(items)) = self.value else {

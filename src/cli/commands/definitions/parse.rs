@@ -11,9 +11,11 @@ use toml::de::{DeTable, DeValue};
 use super::entry::{Entry, suggestion};
 use super::model::{Definition, Definitions, Key, Kind, Member, Settings, Webhook};
 use super::schedule::Schedule;
+use super::shape;
 use super::source::Fault;
 use crate::server::qos_warnings;
 use crate::support::values;
+use crate::types::limits::DEFINITIONS_PATTERNS_MAX;
 use crate::types::{
     BridgeSpec, ChannelSet, ConsumeSet, Direction, Domain, Event, Leg, Level, Name, Qos, QosKey,
     QuotaSpec, Rejection, Rights, Side, Subscription, TypePattern, UserRole, Value, WebhookMode,
@@ -35,12 +37,21 @@ pub struct File {
 }
 
 pub fn file(text: &str) -> Result<File, Fault> {
+    shape::check(text)?;
     let table = DeTable::parse(text).map_err(|error| syntax(text, &error))?;
     let root = DeValue::Table(table.into_inner());
     let root = Entry { name: "", at: 0, end: 0, value: Some(&root) };
     let kinds = [Kind::Channel, Kind::Quota, Kind::User, Kind::Member, Kind::Bridge];
+    let tables = root.fields(kinds.map(|kind| kind.words().1))?;
+    let [_, quotas, users, members, _] = tables;
+    if quotas.pieces() + users.pieces() + members.pieces() > DEFINITIONS_PATTERNS_MAX {
+        let message = format!(
+            "its users, clusters and quotas have more than {DEFINITIONS_PATTERNS_MAX} values and patterns"
+        );
+        return Err(Fault::new(None, &message, shape::SPLIT_HINT));
+    }
     let mut file = File::default();
-    for (kind, table) in kinds.into_iter().zip(root.fields(kinds.map(|kind| kind.words().1))?) {
+    for (kind, table) in kinds.into_iter().zip(tables) {
         file.add_all(text, None, kind, table)?;
     }
     Ok(file)

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use aqueduct_client::unstable::text::{self, NotText};
 
+use super::shape::SPLIT_HINT;
 use crate::support::exit::{Failure, USAGE};
 use crate::support::output;
 use crate::types::limits::DEFINITIONS_BYTES_MAX;
@@ -15,6 +16,8 @@ use crate::types::{Code, Rejection};
 const WARNINGS_MAX: usize = 20;
 /// The longest line that an error quotes.
 const QUOTED_BYTES_MAX: usize = 200;
+/// The longest message or hint, which may quote a key or a value.
+const MESSAGE_BYTES_MAX: usize = 2000;
 
 /// Something that is wrong with a file.
 #[derive(Debug)]
@@ -31,7 +34,11 @@ pub struct Fault {
 
 impl Fault {
     pub fn new(at: Option<usize>, message: &str, hint: &str) -> Fault {
-        Fault { at, message: message.into(), hint: hint.into(), code: None, usage_code: USAGE }
+        let cut = |text: &str| match text.floor_char_boundary(MESSAGE_BYTES_MAX) {
+            end if end < text.len() => format!("{}…", &text[..end]),
+            _ => text.to_string(),
+        };
+        Fault { at, message: cut(message), hint: cut(hint), code: None, usage_code: USAGE }
     }
 
     /// The same fault, of a property or its value.
@@ -69,7 +76,7 @@ impl Source {
         let read = Read::take(reader, max + 1).read_to_end(&mut bytes);
         if read.map_err(|error| Failure::unreadable(path, &error))? > DEFINITIONS_BYTES_MAX {
             return Err(Failure::usage(format!("{name} is larger than {}", output::bytes(max)))
-                .hint("split it into several files, such as one for each team"));
+                .hint(SPLIT_HINT));
         }
         let text = text::decode(&bytes)
             .map_err(|error| Failure::usage(format!("{name}, {error}")).hint(NotText::HINT))?;

@@ -10,9 +10,9 @@ use super::model::{Cluster, Definition, Definitions, Key, Kind, Scope, Settings}
 use super::order::{Job, Order};
 use super::secrets::Secrets;
 use super::source::{Fault, Source};
-use super::{check, delta, diff, parse, plan, render, trial};
+use super::{check, delta, diff, parse, plan, render, shape, trial};
 use crate::support::exit::Failure;
-use crate::types::limits::ATOMIC_CHANGES_MAX;
+use crate::types::limits::{self, ATOMIC_CHANGES_MAX};
 use crate::types::{Domain, Level, Name, Qos, QosKey, Timestamp, UserRole};
 
 const EVERYTHING: &str = include_str!("tests/everything.toml");
@@ -200,4 +200,38 @@ proptest! {
             prop_assert!(message.starts_with("file, line "), "{}", message);
         }
     }
+}
+
+#[test]
+fn the_tables_of_a_file_are_counted_before_it_is_parsed() {
+    let proxies = |count| {
+        let proxy = |n| format!("[channels.a.proxies.p{n}]\nqos={{}}\n");
+        String::from_iter((0..count).map(proxy))
+    };
+    // The first heading makes three tables more.
+    let most = (limits::DEFINITIONS_TABLES_MAX - 3) / 2;
+    shape::check(&proxies(most)).unwrap();
+    let repeated = |text: &str| text.repeat(limits::DEFINITIONS_TABLES_MAX / 2 + 1);
+    for text in [proxies(most + 1), repeated("a.b.c=1\n"), repeated("{{}}"), repeated("[[a.b]]\n")]
+    {
+        let fault = parse::file(&text).err().unwrap();
+        assert_eq!(fault.message, "the file has more than 200000 tables");
+    }
+}
+
+#[test]
+fn a_file_with_too_many_tokens_or_patterns_is_refused() {
+    shape::check(&"\n".repeat(limits::DEFINITIONS_TOKENS_MAX)).unwrap();
+    let fault = parse::file(&"\n".repeat(limits::DEFINITIONS_TOKENS_MAX + 1)).err().unwrap();
+    assert!(fault.message.contains("more than 2000000 words"), "{fault:?}");
+    let user = |count: usize| format!("[users.u]\npublish = '{}a'", "a,".repeat(count - 1));
+    assert!(parse::file(&user(limits::DEFINITIONS_PATTERNS_MAX)).is_ok());
+    let fault = parse::file(&user(limits::DEFINITIONS_PATTERNS_MAX + 1)).err().unwrap();
+    assert!(fault.message.contains("more than 400000 values and patterns"), "{fault:?}");
+}
+
+#[test]
+fn an_error_quotes_only_the_beginning_of_a_long_key() {
+    let fault = parse::file(&format!("['{}']", "é".repeat(100_000))).err().unwrap();
+    assert!(fault.message.starts_with("unknown key 'éé") && fault.message.len() < 2100);
 }

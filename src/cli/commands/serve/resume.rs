@@ -232,6 +232,8 @@ impl Sample {
             Ok(data) => self.has_body(data.to_string().as_bytes()),
             Err(_) => false,
         };
-        event.dedup == self.key && (self.has_body(&event.body) || is_reprinted())
+        // A tree of JSON values can take 80 times the size of its text.
+        let is_small = event.body.len() <= limits::EVENT_BYTES_MAX;
+        event.dedup == self.key && (self.has_body(&event.body) || (is_small && is_reprinted()))
     }
 }

@@ -1,5 +1,7 @@
 //! Merges the defaults, the file, the environment and the flags into one [`Settings`].
 
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use aqueduct_client::unstable::text;
@@ -9,6 +11,7 @@ use toml::{Table, Value};
 
 use super::Settings;
 use crate::node::listeners::LISTENERS;
+use crate::types::limits::SETTINGS_BYTES_MAX;
 use crate::types::parse;
 
 const ENV_PREFIX: &str = "AQUEDUCT_";
@@ -40,7 +43,7 @@ pub struct LoadedSettings {
 #[derive(Debug, Error)]
 pub enum ConfigError {
     #[error("cannot read the configuration file {path}: {source}")]
-    Unreadable { path: PathBuf, source: std::io::Error },
+    Unreadable { path: PathBuf, source: io::Error },
     #[error("{path} is not valid TOML: {reason}")]
     Syntax { path: PathBuf, reason: String },
     #[error("{origin}: unknown setting '{key}'{hint}")]
@@ -125,6 +128,17 @@ fn is_meant(key: &str, known: &str) -> bool {
     (known.len() > 4 && slips <= 1) || known.strip_suffix("_file") == Some(key)
 }
 
+fn read_text(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(SETTINGS_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > SETTINGS_BYTES_MAX {
+        let kib = SETTINGS_BYTES_MAX >> 10;
+        let why = format!("it is larger than {kib} KiB; check its name, or shorten its comments");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
+    }
+    Ok(text::decode(&bytes)?.into_owned())
+}
+
 struct Layers {
     /// Every known key with its default, which also gives the key's type.
     defaults: Table,
@@ -138,8 +152,7 @@ impl Layers {
     }
 
     fn add_file(&mut self, path: &Path) -> Result<(), ConfigError> {
-        let text = std::fs::read(path)
-            .and_then(|bytes| Ok(text::decode(&bytes)?.into_owned()))
+        let text = read_text(path)
             .map_err(|source| ConfigError::Unreadable { path: path.into(), source })?;
         let table: Table = toml::from_str(&text).map_err(|e| ConfigError::Syntax {
             path: path.into(),
