@@ -14,7 +14,7 @@ BACKEND = {
 settings.configure(INSTALLED_APPS=["aqueduct_client.django"], TASKS={"default": BACKEND})
 django.setup()
 
-from django_tasks import task  # noqa: E402  # it needs the settings
+from django_tasks import task  # it needs the settings
 
 
 @task
