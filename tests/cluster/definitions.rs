@@ -200,3 +200,31 @@ async fn a_property_of_the_newest_level_is_applied_with_its_new_channel() {
     run(&cluster, "apply b.toml", 0).await;
     run(&cluster, "channel show b", 0).await;
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_costliest_files_are_refused_within_a_gigabyte() {
+    use aqueduct::unstable::types::limits::{DEFINITIONS_TABLES_MAX, DEFINITIONS_TOKENS_MAX};
+
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("large.toml");
+    let tables = (0..DEFINITIONS_TABLES_MAX / 2).map(|n| format!("k{n}.a.a=1\n"));
+    let values = (DEFINITIONS_TOKENS_MAX - 4 * DEFINITIONS_TABLES_MAX) / 2 - 3;
+    let at_the_limits = String::from_iter(tables) + &format!("a=[{}]", "1,".repeat(values));
+    for (text, says) in [
+        (at_the_limits, "unknown key 'k0'"),
+        ("a.".repeat(8_000_000), "tables"),
+        (format!("a=[{}]", "{a=1},".repeat(2_700_000)), "tables"),
+        (format!("a=[{}]", "1,".repeat(8_000_000)), "words"),
+        (format!("users.a.consume='{}'", "a,".repeat(8_000_000)), "patterns"),
+    ] {
+        fs::write(&file, text).unwrap();
+        let mut command = tokio::process::Command::new("prlimit");
+        command.args(["--data=1000000000", "--cpu=60", env!("CARGO_BIN_EXE_aqueduct")]);
+        // It refuses the file before it connects.
+        command.args(["--servers", "127.0.0.1:1", "apply"]).arg(&file);
+        let output = command.output().await.unwrap();
+        assert_eq!(output.status.code(), Some(64), "{says}: {}", both(&output));
+        assert!(both(&output).contains(says), "{says}: {}", both(&output));
+    }
+}

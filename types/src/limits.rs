@@ -45,7 +45,7 @@ pub const QUOTAS_MAX: usize = 256;
 /// The size of a file for `aqueduct apply`. A larger one is refused.
 pub const DEFINITIONS_BYTES_MAX: usize = 16 << 20;
 /// The tables in a file for `aqueduct apply`, with those in braces and in dotted keys. A file with more is refused.
-pub const DEFINITIONS_TABLES_MAX: usize = 200_000;
+pub const DEFINITIONS_TABLES_MAX: usize = 150_000;
 /// The words, signs, spaces and line ends in a file for `aqueduct apply`. A quoted text or a comment counts as
 /// one, and a file with more is refused.
 pub const DEFINITIONS_TOKENS_MAX: usize = 2_000_000;

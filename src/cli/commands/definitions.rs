@@ -38,6 +38,7 @@ mod webhooks;
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use serde::Serialize;
 use serde_json::json;
 
 use self::model::{Key, Scope};
@@ -48,7 +49,7 @@ use self::source::Source;
 use crate::args::{Apply, Common, DefinitionScope, Export, Format};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{confirm, connect, output};
-use crate::types::{ChannelSet, ClusterId, Name, Timestamp, limits};
+use crate::types::{ChannelSet, ClusterId, ExpectedLoss, Name, Timestamp, limits};
 
 /// The requests that are in flight at a time. The rest of the limit is for the client's own probes.
 const IN_FLIGHT: usize = limits::ADMIN_REQUESTS_MAX - 2;
@@ -225,14 +226,23 @@ impl Outcome {
     }
 
     fn report(&self, changes: &[&Change], dry_run: bool) {
-        let document = json!({
-            "cluster_id": self.id,
-            "cluster_name": self.name,
-            "changes": diff::json(changes),
-            "losses": Vec::from_iter(changes.iter().flat_map(|change| &change.losses)),
-            "not_compared": self.unseen,
-            "dry_run": dry_run,
-        });
+        #[derive(Serialize)]
+        struct Report<'a> {
+            changes: diff::Json<'a>,
+            cluster_id: ClusterId,
+            cluster_name: Option<&'a str>,
+            dry_run: bool,
+            losses: Vec<&'a ExpectedLoss>,
+            not_compared: &'a [String],
+        }
+        let document = Report {
+            changes: diff::Json(changes),
+            cluster_id: self.id,
+            cluster_name: self.name.as_deref(),
+            dry_run,
+            losses: changes.iter().flat_map(|change| &change.losses).collect(),
+            not_compared: &self.unseen,
+        };
         output::result(self.format, &document, |_| {
             diff::summary(changes, dry_run, self.unseen.len())
         });
@@ -251,9 +261,14 @@ fn report_failure(format: Format, done: &[&Change], planned: usize, mut failure:
             .for_each(|change| output::say(format_args!("{}d {}", change.action(), change.key)));
         failure.print(format);
     } else {
-        let mut document = failure.to_json();
-        document["changes"] = diff::json(done);
-        output::say(document);
+        #[derive(Serialize)]
+        struct Report<'a> {
+            changes: diff::Json<'a>,
+            #[serde(flatten)]
+            failure: serde_json::Value,
+        }
+        let document = Report { changes: diff::Json(done), failure: failure.to_json() };
+        output::result(Format::Jsonl, &document, |_| String::new());
     }
     failure.exit
 }

@@ -1,5 +1,6 @@
 //! Shows changes: as a diff of the file for people, and as JSON.
 
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 use super::model::Kind;
@@ -50,19 +51,25 @@ pub fn text(changes: &[&Change]) -> String {
     lines.join("\n")
 }
 
-pub fn json(changes: &[&Change]) -> Value {
+/// Serializes one change at a time, because a tree of JSON values for all would take more memory than the plan.
+pub struct Json<'a>(pub &'a [&'a Change]);
+
+impl Serialize for Json<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(|change| json(change)))
+    }
+}
+
+fn json(change: &Change) -> Value {
     let field = |(name, old, new): Difference| json!({"key": name, "old": old, "new": new});
-    let entries = changes.iter().map(|change| {
-        json!({
-            "action": change.action(),
-            "kind": change.key.kind.words().0.replace(' ', "_"),
-            "channel": change.key.channel,
-            "name": change.key.name,
-            "fields": Value::from_iter(differences(change).into_iter().map(field)),
-            "warning": change.warnings().map(String::from).reduce(|all, next| format!("{all}, and {next}")),
-        })
-    });
-    entries.collect()
+    json!({
+        "action": change.action(),
+        "kind": change.key.kind.words().0.replace(' ', "_"),
+        "channel": change.key.channel,
+        "name": change.key.name,
+        "fields": Value::from_iter(differences(change).into_iter().map(field)),
+        "warning": change.warnings().map(String::from).reduce(|all, next| format!("{all}, and {next}")),
+    })
 }
 
 /// `unseen` is the number of parts of the file that were not compared.

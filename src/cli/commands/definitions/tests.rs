@@ -215,7 +215,7 @@ fn the_tables_of_a_file_are_counted_before_it_is_parsed() {
     for text in [proxies(most + 1), repeated("a.b.c=1\n"), repeated("{{}}"), repeated("[[a.b]]\n")]
     {
         let fault = parse::file(&text).err().unwrap();
-        assert_eq!(fault.message, "the file has more than 200000 tables");
+        assert_eq!(fault.message, "the file has more than 150000 tables");
     }
 }
 
