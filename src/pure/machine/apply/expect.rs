@@ -48,15 +48,6 @@ impl Machine {
         self.channel(channel)?.check_event(event, self.time_offset(), self.stamp).ok()?
     }
 
-    /// Checks that the events which a transaction acknowledges are still pending.
-    pub fn check_acks(&self, transact: &Transact) -> Result<(), TransactionRefused> {
-        for (i, &(proxy, seq, fencing)) in transact.acks.iter().enumerate() {
-            self.check_ack(proxy, seq, fencing)
-                .map_err(|why| TransactionRefused::of_ack(i, why))?;
-        }
-        Ok(())
-    }
-
     /// Refuses an event of an expected key that `keep_first` would leave out. Its writer would take the sequence
     /// of another event for the key's version, and so would every writer with the same expectation.
     fn check_subjects(

@@ -91,12 +91,7 @@ impl Machine {
     }
 
     /// Checks that the event is pending, whoever has its lease. Returns its channel.
-    pub(super) fn check_ack(
-        &self,
-        id: ProxyId,
-        seq: Seq,
-        fencing: u64,
-    ) -> Result<ChannelId, Rejection> {
+    fn check_ack(&self, id: ProxyId, seq: Seq, fencing: u64) -> Result<ChannelId, Rejection> {
         let proxy = self.proxy(id).ok_or_else(|| match self.moved_proxy(id) {
             Some(_) => {
                 Rejection::new(Code::LeaseEnded, "a seek has moved the proxy since this delivery")

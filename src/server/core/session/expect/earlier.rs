@@ -18,8 +18,6 @@ pub(super) async fn answer(
     expected: &[Expected],
     conflict: TransactionRefused,
 ) -> TransactionResult {
-    // The conflict may be with what the job has published when it was settled.
-    cluster.read(|machine| machine.check_acks(transact))?;
     let mut stored: Vec<Option<Seq>> = vec![None; transact.publishes.len()];
     for one in expected {
         let Some(seq) = own_event(cluster, transact, one).await? else { return Err(conflict) };
