@@ -8,7 +8,6 @@ import pytest
 from conftest import Cluster
 
 from aqueduct_client import AqueductError, AsyncClient, Client, NewEvent, VersionConflict
-from aqueduct_client.testing import MemoryClient
 
 
 @pytest.fixture
@@ -37,8 +36,6 @@ def test_an_event_is_published_only_at_the_expected_version(client: Client, inde
         client.key_version("default", key)
     with pytest.raises(TypeError, match="expect"):
         client.publish(indexed, 1, key=key, expect=True)
-    with pytest.raises(NotImplementedError, match="expect"):
-        MemoryClient().publish("default", 1, key=key, expect=0)
 
 
 def test_one_of_the_writers_that_race_wins(client: Client, indexed: str) -> None:

@@ -3,6 +3,7 @@
 from ._admin import Backlog
 from ._async_client import AsyncClient
 from ._client import Client
+from ._erasure import Erased
 from ._errors import (
     AqueductError,
     EventsMissing,
@@ -29,9 +30,10 @@ __all__ = [
     "Cancellation",
     "Client",
     "Delivery",
+    "Erased",
     "Event",
-    "Gap",
     "EventsMissing",
+    "Gap",
     "GiveUp",
     "JobFailed",
     "JobStatus",

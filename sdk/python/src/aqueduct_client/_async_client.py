@@ -9,8 +9,9 @@ from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from . import _admin, _keys, _schedules, _subjects
+from . import _admin, _erasure, _keys, _schedules, _subjects
 from ._admin import Backlog, Changes, Position, Qos
+from ._erasure import Erased
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
 from ._handlers import Handlers
 from ._json import Default
@@ -265,6 +266,22 @@ class AsyncClient:
         while pages.has_more:
             for event in await pages.next(self._session()):
                 yield event
+
+    async def erase(
+        self,
+        channel: str,
+        *,
+        key: str | None = None,
+        filter: str | None = None,
+        dry_run: bool | None = False,
+        if_any: bool | None = False,
+    ) -> Erased:
+        """Erases the events of a `key`, or those that pass a `filter`, with their copies, for good.
+
+        It returns when all are erased, and raises if one that may match is left. `dry_run` only
+        counts them. Without `if_any`, a filter is refused if it reads a name that no event has.
+        """
+        return await _erasure.erase(self._session(), channel, key, filter, dry_run, if_any)
 
     async def work(
         self,

@@ -9,8 +9,9 @@ from typing import Any
 
 from typing_extensions import Self, Unpack
 
-from . import _admin, _keys, _schedules, _subjects
+from . import _admin, _erasure, _keys, _schedules, _subjects
 from ._admin import Backlog, Changes, Position, Qos
+from ._erasure import Erased
 from ._events import Accepted, Event, EventOptions, Gap, NewEvent
 from ._handlers import Handlers
 from ._json import Default
@@ -217,6 +218,18 @@ class Client:
         pages = _keys.Pages(channel, key, after)
         while pages.has_more:
             yield from complete(pages.next(self._session()))
+
+    def erase(
+        self,
+        channel: str,
+        *,
+        key: str | None = None,
+        filter: str | None = None,
+        dry_run: bool | None = False,
+        if_any: bool | None = False,
+    ) -> Erased:
+        """Erases the events of a key or a filter for good: see `AsyncClient.erase`."""
+        return complete(_erasure.erase(self._session(), channel, key, filter, dry_run, if_any))
 
     def work(
         self,

@@ -189,6 +189,7 @@ class Outbox:
 
     interruption: Interruption | None = None
     on_progress: Callable[[Any], None] | None = None
+    expects_version = False
     _cancelled: threading.Event | None = None
 
     def __init__(self, json_default: _json.Default | None, is_open: bool = True) -> None:
@@ -202,8 +203,8 @@ class Outbox:
     def __reduce__(self) -> tuple[Any, ...]:
         return Outbox, (None, False)  # no worker would send the events of a copy
 
-    def add(self, channel: str, event: NewEvent) -> None:
-        encoded = encode_for(channel, event, self._json_default)
+    def add(self, channel: str, event: NewEvent, expect: int | None) -> None:
+        encoded = encode_for(channel, event, self._json_default, expect)
         with self._lock:
             if not self._is_open:
                 raise RuntimeError(
@@ -214,6 +215,7 @@ class Outbox:
             self.events.append((channel, event))
             self._encoded.append(encoded)
             self._size += len(encoded)
+            self.expects_version |= expect is not None
 
     def close(self) -> list[bytes]:
         """Refuses further events, and returns the others as a transaction lists them."""
@@ -246,13 +248,13 @@ class Outbox:
 class _UnsentOutbox(Outbox):
     """The outbox of a delivery that the program has made."""
 
-    def add(self, channel: str, event: NewEvent) -> None:
+    def add(self, channel: str, event: NewEvent, expect: int | None) -> None:
         if WORKERS:
             raise RuntimeError(
                 "this delivery is a copy or was made by hand, so no worker would send its event; "
                 "publish on the delivery that the handler was given"
             )
-        super().add(channel, event)
+        super().add(channel, event, expect)
 
 
 class _NoBody(bytes):
@@ -327,12 +329,15 @@ class Delivery(Event):
         """Stores a JSON value for `Queue.progress`. It never blocks."""
         self._box.progress(value)
 
-    def publish(self, channel: str, data: Any, **options: Unpack[EventOptions]) -> None:
+    def publish(
+        self, channel: str, data: Any, *, expect: int | None = None, **options: Unpack[EventOptions]
+    ) -> None:
         """Adds an event that is accepted together with this job's acknowledgement, or not at all.
 
-        It is sent after the handler has returned, so there is nothing to await.
+        It is sent after the handler has returned, so there is nothing to await. If its key
+        then has another version than `expect`, the attempt fails, and the job soon runs again.
         """
-        self._box.add(channel, NewEvent(data, **options))
+        self._box.add(channel, NewEvent(data, **options), expect)
 
     @property
     def published(self) -> list[tuple[str, NewEvent]]:

@@ -3,11 +3,12 @@
 import asyncio
 import contextvars
 import decimal
+import random
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from logging import ERROR
+from logging import ERROR, INFO
 from typing import Any, Protocol
 
 from . import _rules
@@ -163,6 +164,13 @@ class Job:
             return Verdict("nack", _delay_ms(error.after), reason, stack_trace=trace)
         self.log(ERROR, error, "delivery %d of event %d has failed", self.delivery.delivery, seq)
         return self.failed(describe_error(error))._replace(stack_trace=trace)
+
+    def conflicted(self, message: str) -> Verdict:
+        """A lost race is no error of the program, and needs no time to recover from."""
+        reason = _reason(f"version conflict: {message}")
+        self.log(INFO, None, "event %d has published nothing: %s", self.delivery.seq, reason)
+        pause = _rules.pause_after_conflict(self.delivery.delivery, random.random())
+        return Verdict("nack", _delay_ms(pause), reason)
 
     def failed(self, reason: str) -> Verdict:
         return Verdict("nack", reason=reason, back_off=True)

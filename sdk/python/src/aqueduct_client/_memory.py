@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
-from . import _json, _memory_status
+from . import _json, _memory_keys, _memory_status
 from ._errors import AqueductError
 from ._events import EVENTS_MAX
 from ._memory_channel import Channel, Proxy, Stored, check_repeat
@@ -113,6 +113,11 @@ class Memory:
                 self.channel(name).qos.update(parse(body, DEFAULTS))
             case ["POST", "channels", name, "events"]:
                 return self._publish(name, body if isinstance(body, list) else [body])
+            case ["POST", "channels", name, "events", "erase"]:
+                results = self._channels.get(f"{name}.results")
+                return _memory_keys.erase(self.channel(name), results, body)
+            case ["GET", "channels", name, "keys", key]:
+                return _memory_keys.page(self.channel(name), key, query["from"])
             case ["POST", "transactions"]:
                 return self._commit(body["publish"], body["ack"])
             case ["GET", "channels", name, "events", seq]:
@@ -246,6 +251,12 @@ class Memory:
         checked = self._checked(events, True)
         if not all(self._proxy(of["channel"], of["proxy"]).is_pending(of["token"]) for of in acks):
             raise refusal(409, "already_settled", "the job is cancelled")
+        if not all(channel.original(stored) for channel, stored in checked):  # it is no repeat
+            for position, (channel, stored) in enumerate(checked):
+                if "expect" in events[position]:
+                    expect = events[position]["expect"]
+                    _memory_keys.check_order(checked, position)
+                    _memory_keys.check_version(channel, stored, expect, position)
         for ack in acks:
             self._proxy(ack["channel"], ack["proxy"]).settle("ack", ack["token"], {}, now)
         return {"accepted": [channel.accept(stored) for channel, stored in checked]}

@@ -24,6 +24,7 @@ class Stored:
 
     def __init__(self, event: dict[str, Any], now: float, skipped: float) -> None:
         self.seq = 0
+        self.is_erased = False
         self.accepted = now
         self.start = int(event["aqstartms"]) + skipped if "aqstartms" in event else -math.inf
         self.stop = now + event.get("aqtimeoutms", math.inf)
@@ -93,7 +94,7 @@ class Proxy:
     pending: dict[int, Entry] = field(default_factory=dict)
 
     def offer(self, stored: Stored) -> None:
-        if not self.types or stored.attributes["type"] in self.types:
+        if not stored.is_erased and (not self.types or stored.attributes["type"] in self.types):
             self.entries[stored.seq] = Entry(stored, stored.start)
             self.pending[stored.seq] = self.entries[stored.seq]
 
@@ -190,7 +191,7 @@ def _key(entry: Entry) -> object:
 
 
 class Channel:
-    """It retains all of its events."""
+    """It retains all of its events, unless they are erased."""
 
     def __init__(self, qos: dict[str, Any]) -> None:
         self.qos = ChainMap(qos, DEFAULTS)
@@ -198,6 +199,19 @@ class Channel:
         self.proxies: dict[str, Proxy] = {}
         self._last: dict[str, Stored] = {}
         self._ids: dict[tuple[str, str], Stored] = {}
+
+    def retained(self) -> list[Stored]:
+        return [stored for stored in self.events if not stored.is_erased]
+
+    def of_key(self, key: str) -> list[Stored]:
+        return [of for of in self.retained() if of.attributes.get("partitionkey") == key]
+
+    def erase(self, events: list[Stored]) -> None:
+        for stored in events:
+            stored.is_erased = True
+            for proxy in self.proxies.values():
+                proxy.pending.pop(stored.seq, None)
+                proxy.entries.pop(stored.seq, None)
 
     def original(self, stored: Stored) -> Stored | None:
         """The event that still has this one's id."""
@@ -244,6 +258,8 @@ class Channel:
     def kept(self, subject: str, now: float) -> Stored | None:
         """The subject's last event, unless it has expired."""
         stored = self._last.get(subject)
+        if stored and stored.is_erased:
+            return None
         age_max = self.qos["keep_last_age"] or math.inf
         return stored if stored and now - stored.accepted <= age_max else None
 
@@ -256,7 +272,7 @@ class Channel:
         return stored.listed()
 
     def explain(self, query: dict[str, str]) -> dict[str, Any]:
-        with_id = (of.seq for of in self.events if of.attributes["id"] == query["id"])
+        with_id = (of.seq for of in self.retained() if of.attributes["id"] == query["id"])
         seq = int(query["seq"]) if "seq" in query else next(with_id, 0)
         if not seq:
             raise refusal(400, "bad_request", "the channel has no event with this id")

@@ -20,6 +20,8 @@ DEFAULTS = PROXY_DEFAULTS | {
     "keep_last": False,
     "keep_last_age": 0,
     "history_events": None,
+    "index_keys": False,
+    "retention": None,
 }
 UNITS = {"": 1, "ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 DURATION = r"(\d+(?:\.\d+)?) ?(ms|s|min|m|h|d|$) ?"
@@ -46,7 +48,7 @@ def parse(qos: Mapping[str, Any], known: Mapping[str, Any]) -> dict[str, Any]:
 
 def _value(name: str, text: str) -> object:
     match name:
-        case "keep_last" | "order_by_key" if text in ("true", "false"):
+        case "index_keys" | "keep_last" | "order_by_key" if text in ("true", "false"):
             return text == "true"
         case "order_policy" if text in ("any", "fifo", "priority"):
             return text
@@ -54,6 +56,8 @@ def _value(name: str, text: str) -> object:
             return int(text)
         case "history_events" if text == "0":
             return 0
+        case "retention" if text == "forever":
+            return text
         case "redelivery_delay":
             return "/".join(str(milliseconds(step)) for step in text.split("/"))
         case "ack_wait" | "dedup_window" | "keep_last_age" | "redelivery_delay_max":

@@ -29,6 +29,9 @@ LAST_PULL_TIMEOUT = 5.0
 # A job of an unknown type waits ten minutes for a worker of a newer version of the program.
 UNKNOWN_TYPE_SNOOZE = 10.0
 UNKNOWN_TYPE_DELIVERIES = 60
+# The limits of the pauses after a job's first conflict of versions, and after any.
+CONFLICT_PAUSE = 0.05
+CONFLICT_PAUSE_MAX = 30.0
 
 RESULT = "aqueduct.result"
 FAILURE = "aqueduct.failure"
@@ -115,6 +118,15 @@ def leaves_node(ending: RequestEnding) -> bool:
 def snooze_of_unknown_type(delivery: int) -> float | None:
     """How long a job without a handler is snoozed. With `None`, its attempt fails."""
     return UNKNOWN_TYPE_SNOOZE if delivery <= UNKNOWN_TYPE_DELIVERIES else None
+
+
+def pause_after_conflict(delivery: int, chance: float) -> float:
+    """The pause of a job whose expected version was out of date.
+
+    `chance` is a random number from 0 to 1, which keeps the losers of a race from meeting again.
+    """
+    doubled = math.ldexp(CONFLICT_PAUSE, min(delivery - 1, 32))
+    return min(doubled, CONFLICT_PAUSE_MAX) * (1 + chance) / 2
 
 
 def is_of_earlier_job(of: object, channel: str | None, seq: int | None) -> bool:

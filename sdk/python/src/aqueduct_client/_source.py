@@ -279,6 +279,7 @@ class Source:
             return self.settle(job, job.verdict(ValueError(message)))
         ack = (self.channel, self.proxy, job.token)
         step = Step(job.delivery.seq, ack, events, partial(self._end_step, job))
+        step.expects_version = job.outbox.expects_version
         if job.result:
             step.events = [*events, job.result]
             step.on_result_refused = partial(self._result_refused, job, is_replaced)
@@ -331,6 +332,8 @@ class Source:
             self._worker.wake()
         elif refusal.cause is Cause.FULL:  # the worker stops, and the job is not to blame
             self.settle(job, None)
+        elif refusal.error.code == "version_conflict":
+            self.settle(job, job.conflicted(refusal.error.message))
         elif refusal.error.code == "id_conflict":
             # Retries would run the job until the id is forgotten, and then publish a second event.
             self.settle(job, job.verdict(GiveUp(str(refusal.error))))

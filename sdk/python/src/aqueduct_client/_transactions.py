@@ -69,8 +69,6 @@ async def transact(
         return []
     if session.nodes.in_memory and (acks or id is not None):
         raise lacking("`id` and `ack` in a transaction")
-    if session.nodes.in_memory and any(version is not None for version in versions):
-        raise lacking("`expect`")
     if id is not None:
         id = identifier("id", id)
         if any(hasattr(event, "_has_random_id") for _, event in events):
@@ -111,6 +109,7 @@ class Step:
     """Gets the refusal, or `None` if the worker has nothing more to do for the job."""
     on_result_refused: Callable[[Failure], None] | None = None
     """Is called instead if the last event is the job's result, and can never be stored."""
+    expects_version: bool = False
     id: str = field(default_factory=_new_id)
     since: float = field(default_factory=time.monotonic)
 
@@ -186,7 +185,12 @@ class Steps:
                 # Two deliveries of one event must not succeed together.
                 if taken and (count > EVENTS_MAX or size > BYTES_MAX or step.seq in taken):
                     break
+                # Its versions would not be compared with the events of the steps before it.
+                if taken and step.expects_version:
+                    break
                 taken[step.seq] = self._queue.popleft()
+                if step.expects_version:  # its conflict would delay the others
+                    break
             self._is_sending = bool(taken)
         return list(taken.values())
 

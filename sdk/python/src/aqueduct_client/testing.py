@@ -96,9 +96,9 @@ class _Inspection:
         self._memory.advance(1000 * seconds(duration))
 
     def events(self, channel: str) -> list[Event]:
-        """All events that a channel has accepted."""
+        """All events that a channel has accepted, except erased ones."""
         with self._memory.lock:
-            return [read_event(stored.listed()) for stored in self._channel(channel).events]
+            return [read_event(stored.listed()) for stored in self._channel(channel).retained()]
 
     def dead_letters(self, channel: str) -> list[DeadLetter]:
         """The dead letters of a channel's proxies."""
