@@ -12,7 +12,7 @@ import type { JobFields, Log } from "./log.js";
 import { isFull, type Failure } from "./outcomes.js";
 import type { Progress } from "./progress.js";
 import type { KeyedJob } from "./result-writer.js";
-import { verdictFor, type Ending } from "./rules.js";
+import { conflictPauseMs, verdictFor, type Ending } from "./rules.js";
 import { inSentryScope, reportToSentry } from "./sentry.js";
 import type { Task } from "./source.js";
 import { failSpan, inJobSpan } from "./tracing.js";
@@ -121,8 +121,9 @@ export class Attempt {
         return false;
       }
       const error = new AqueductError(refusal.problem, refusal.status);
+      if (error.code === "version_conflict") verdict = this.#retryAfterConflict(error);
       // Retries would run the job until the id is forgotten, and then publish a second event.
-      verdict = error.code === "id_conflict" ? this.#giveUp(error) : this.#fail(error);
+      else verdict = error.code === "id_conflict" ? this.#giveUp(error) : this.#fail(error);
     }
     const isSettled = await source.leases.settle(pulled, verdict);
     const mayBeDead =
@@ -146,7 +147,8 @@ export class Attempt {
     const { steps } = this.shared;
     const { results } = source;
     const ack = { channel: this.#fields.channel, proxy: this.#fields.proxy, token: pulled.token };
-    const commit = (result?: string) => steps.commit(pulled.seq, ack, events, result);
+    const expectsVersion = this.#job.published.some(({ expect }) => typeof expect === "number");
+    const commit = (result?: string) => steps.commit(pulled.seq, ack, events, expectsVersion, result);
     source.leases.expectEnd(pulled);
     return results ? results.commit(this.#keyed, value, events, commit) : commit();
   }
@@ -232,6 +234,12 @@ export class Attempt {
     this.#log(`${this.#name} has failed`, thrown);
     this.#report(thrown);
     return this.#backOff(describe(thrown), stackTrace(thrown));
+  }
+
+  /** A lost race is no error of the program, and needs no time to recover from. */
+  #retryAfterConflict({ message }: AqueductError): Verdict {
+    const delay_ms = Math.round(conflictPauseMs(this.#fields.attempt, Math.random()));
+    return { action: "nack", delay_ms, reason: asReason(`version conflict: ${message}`) };
   }
 
   #backOff(reason: string, stack_trace?: string): Verdict {

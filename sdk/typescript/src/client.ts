@@ -4,6 +4,7 @@ import { addresses, channelPath, proxyPath, schedulePath } from "./addresses.js"
 import { checkType, given } from "./arguments.js";
 import { repeat, TOO_LATE } from "./calls.js";
 import { DEFAULT_TYPE, encode, FIELDS } from "./cloud-events.js";
+import { erase, type Erased, type EraseOptions } from "./erasure.js";
 import type { Accepted, AddressedEvent, Event, EventOptions, Gap, NewEvent, PublishOptions } from "./events.js";
 import type { Handler, Handlers } from "./handlers.js";
 import { acceptedIn, handleOf } from "./handles.js";
@@ -235,6 +236,14 @@ export class Client {
   /** Lists the events of a key, oldest first. The `seq` of the last one is the key's version. */
   keyEvents<T = unknown>(channel: string, key: string, options: KeyEventsOptions = {}): AsyncGenerator<Event<T>> {
     return keyEvents<T>(this.#send, channelPath(channel), key, options);
+  }
+
+  /**
+   * Erases the events of a `key`, or those that pass a `filter`, with their copies, for good.
+   * It resolves when all are erased, and throws if one that may match is left.
+   */
+  async erase(channel: string, options: EraseOptions): Promise<Erased> {
+    return await erase(this.#send, channelPath(channel), options);
   }
 
   /**

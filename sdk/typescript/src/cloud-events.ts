@@ -191,7 +191,7 @@ export function openJob<T>(delivery: Delivery<T>, toJson?: ToJson, log?: Log): {
     if (!isOpen) throw new Error("the job has ended; publish within the handler");
     if (log) checkForOptionsAsData(log, data, options, FIELDS);
     else refuseUnsentPublish(channel);
-    const event = { ...given<Partial<NewEvent>>(options, FIELDS), channel, data };
+    const event = { ...given<Partial<AddressedEvent>>(options, [...FIELDS, "expect"]), channel, data };
     const { json } = encodeFor(event, toJson);
     const total = bytes + Buffer.byteLength(json);
     if (encoded.length === EVENTS_MAX || total > REQUEST_BYTES_MAX)

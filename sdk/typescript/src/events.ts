@@ -97,8 +97,11 @@ export interface Delivery<T = unknown> extends Event<T> {
 
 /** A delivery as `work` and `makeDelivery` give it, which can also publish. */
 export interface Job<T = unknown> extends Delivery<T> {
-  /** Adds an event that is accepted together with this job's acknowledgement, or not at all. It is sent after the handler has returned. */
-  publish(channel: string, data: unknown, options?: EventOptions): void;
+  /**
+   * Adds an event that is accepted together with this job's acknowledgement, or not at all. It is sent after the handler has returned.
+   * If its key then has another version than `expect`, the attempt fails, and the job soon runs again.
+   */
+  publish(channel: string, data: unknown, options?: PublishOptions): void;
   /** The arguments of each call of `publish`, for the test of a handler. */
   readonly published: readonly AddressedEvent[];
   /** See `QueueJob`. Every job of a worker has it. It is optional here, because a test may build a job by hand. */

@@ -2,6 +2,7 @@
 
 export { Client, type ClientOptions } from "./client.js";
 export { makeDelivery } from "./cloud-events.js";
+export type { Erased, EraseOptions } from "./erasure.js";
 export {
   AqueductError,
   EventsMissing,

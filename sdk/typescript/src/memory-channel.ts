@@ -25,6 +25,7 @@ export interface Stored {
   acceptedAt: number;
   dueAt: number;
   expiresAt: number;
+  isErased?: boolean;
 }
 
 /** An event at one proxy. */
@@ -42,12 +43,12 @@ export function idOf({ source, id }: Sent): string {
   return JSON.stringify([source, id]);
 }
 
-/** Keeps all events that it has accepted. */
+/** Keeps all events that it has accepted, unless they are erased. */
 export class MemoryChannel {
   qos: Partial<Properties> = {};
   readonly events: Stored[] = [];
   readonly proxies = new Map<string, MemoryProxy>();
-  readonly deadLetters: (Stored & { proxy: string; reason: string })[] = [];
+  deadLetters: (Stored & { proxy: string; reason: string })[] = [];
   readonly #byId = new Map<string, Stored>();
   readonly #bySubject = new Map<string, Stored>();
 
@@ -58,6 +59,20 @@ export class MemoryChannel {
 
   get properties(): Properties {
     return withDefaults(this.qos);
+  }
+
+  /** The events that are not erased. */
+  get retained(): Stored[] {
+    return this.events.filter(({ isErased }) => !isErased);
+  }
+
+  /** Removes events, with their dead letters. */
+  erase(events: Stored[]): void {
+    for (const stored of events) {
+      stored.isErased = true;
+      this.proxies.forEach((proxy) => proxy.forget(stored.seq));
+    }
+    this.deadLetters = this.deadLetters.filter(({ seq }) => !this.events[seq - 1].isErased);
   }
 
   /** The event that still has this one's id. */
@@ -119,7 +134,10 @@ export class MemoryChannel {
         "give it keep_last",
       );
     const stored = this.#bySubject.get(subject);
-    return stored && stored.seq > after && this.clock() - stored.acceptedAt < (this.qos.keep_last_age || Infinity)
+    return stored &&
+      !stored.isErased &&
+      stored.seq > after &&
+      this.clock() - stored.acceptedAt < (this.qos.keep_last_age || Infinity)
       ? stored
       : undefined;
   }
@@ -144,10 +162,17 @@ export class MemoryProxy {
 
   /** Takes an event if it selects its type. */
   offer(stored: Stored): void {
+    if (stored.isErased) return;
     if (this.types.length > 0 && !this.types.some((pattern) => matchesType(pattern, stored.event.type))) return;
     const entry: Entry = { ...stored, state: "waiting", deliveries: 0, failures: 0, attempts: 0, reason: "" };
     this.#entries.set(entry.seq, entry);
     this.#pending.push(entry);
+  }
+
+  /** Drops an event that is erased. */
+  forget(seq: number): void {
+    this.#entries.delete(seq);
+    this.#pending = this.#pending.filter((entry) => entry.seq !== seq);
   }
 
   /** Lets events expire, and returns those that wait or are in flight. */
@@ -243,9 +268,10 @@ export class MemoryProxy {
     });
   }
 
-  /** The refusal of a token whose job was cancelled. */
+  /** The refusal of a token whose job was cancelled or erased. */
   refusalOf(token: string): (Problem & { retryable: boolean }) | undefined {
-    if (this.#entries.get(Number(token))?.state !== "skipped") return undefined;
+    const isErased = this.channel.events[Number(token) - 1]?.isErased;
+    if (!isErased && this.#entries.get(Number(token))?.state !== "skipped") return undefined;
     return { code: "already_settled", message: `event ${token} is already skipped`, hint: "", retryable: false };
   }
 

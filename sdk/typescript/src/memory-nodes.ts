@@ -6,6 +6,7 @@ import { EVENTS_MAX } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
 import { parse, stringify } from "./json.js";
 import { idOf, MemoryChannel, MemoryProxy } from "./memory-channel.js";
+import { checkVersion, eraseKey, keyPage, type Addressed } from "./memory-keys.js";
 import {
   checkEvent,
   checkName,
@@ -24,7 +25,6 @@ import type { Cancellation } from "./signals.js";
 import { after, nextTurn, now } from "./timers.js";
 import type { Ack } from "./transactions.js";
 
-type Addressed = { channel: string; event: Sent; expect?: number };
 type Settlement = Record<string, string[] | undefined>;
 
 /** A request that waits is answered after this time, and its caller asks again. */
@@ -112,6 +112,10 @@ export class MemoryNodes extends Nodes {
         return this.#publish(name, [parse<Sent | Sent[]>(body)].flat());
       case "GET events *":
         return { event: this.channel(name).events[Number(item) - 1].event };
+      case "POST events *":
+        return eraseKey(this.channel(name), this.#channels.get(`${name}.results`), parse(body));
+      case "GET keys *":
+        return keyPage(this.channel(name), item, String(query.get("from")));
       case "GET explain":
         return this.#explain(this.channel(name), query);
       case "GET subjects *": {
@@ -159,9 +163,7 @@ export class MemoryNodes extends Nodes {
       case "POST proxies * settle":
         return { results: settle(this.#proxy(name, item), parse(body)) };
       default:
-        return lack(
-          kind === "subjects" ? "cancel and subjects" : kind === "schedules" || kind === "keys" ? kind : "streams",
-        );
+        return lack(kind === "subjects" ? "cancel and subjects" : kind === "schedules" ? kind : "streams");
     }
   }
 
@@ -208,7 +210,6 @@ export class MemoryNodes extends Nodes {
 
   #channelsOf(publish: Addressed[]): MemoryChannel[] {
     if (publish.length > EVENTS_MAX) refuse(400, "bad_request", `a request takes at most ${EVENTS_MAX} events`);
-    if (publish.some(({ expect }) => expect !== undefined)) lack("`expect`");
     const channels = publish.map(({ channel }) => this.channel(channel));
     publish.forEach(({ event }) => checkEvent(event));
     return channels;
@@ -244,6 +245,8 @@ export class MemoryNodes extends Nodes {
       const refusal = this.#proxy(channel, proxy).refusalOf(token);
       if (refusal) throw new AqueductError(refusal, 409);
     }
+    const isRepeat = publish.every(({ event }, index) => channels[index].original(event));
+    if (!isRepeat) channels.forEach((channel, index) => checkVersion(channel, publish, index));
     ack.forEach(({ channel, proxy, token }) => this.#proxy(channel, proxy).settle("ack", token));
     return { accepted: publish.map(({ event }, index) => channels[index].accept(event)) };
   }
@@ -268,7 +271,7 @@ export class MemoryNodes extends Nodes {
   }
 
   #explain(channel: MemoryChannel, query: URLSearchParams): object {
-    const seq = Number(query.get("seq") ?? channel.events.findLast(({ event }) => event.id === query.get("id"))?.seq);
+    const seq = Number(query.get("seq") ?? channel.retained.findLast(({ event }) => event.id === query.get("id"))?.seq);
     if (!seq) refuse(400, "bad_request", `channel '${channel.name}' has no event with this id`);
     const only = query.get("proxy");
     const proxies = only ? [this.#proxy(channel.name, only)] : [...channel.proxies.values()];

@@ -22,6 +22,10 @@ const UNKNOWN_TYPE_SNOOZE_MS = 10_000;
 const UNKNOWN_TYPE_SNOOZES = 60;
 
 /** The types of the events in a channel of results. */
+/** The limits of the pauses after a job's first conflict of versions, and after any. */
+const CONFLICT_PAUSE_MS = 50;
+const CONFLICT_PAUSE_MS_MAX = 30_000;
+
 export const RESULT = "aqueduct.result";
 export const FAILURE = "aqueduct.failure";
 export const PROGRESS = "aqueduct.progress";
@@ -118,6 +122,11 @@ export function leavesNode(ending: RequestEnding): boolean {
 /** For how long a queue snoozes a job that it has no handler for. Without a time, the attempt fails. */
 export function unknownTypeSnoozeMs(delivery: number): number | undefined {
   return delivery <= UNKNOWN_TYPE_SNOOZES ? UNKNOWN_TYPE_SNOOZE_MS : undefined;
+}
+
+/** The pause of a job whose expected version was out of date. A random `chance` from 0 to 1 keeps the losers of a race apart. */
+export function conflictPauseMs(delivery: number, chance: number): number {
+  return (Math.min(CONFLICT_PAUSE_MS * 2 ** (delivery - 1), CONFLICT_PAUSE_MS_MAX) * (1 + chance)) / 2;
 }
 
 /** A job, as far as a caller knows it. */

@@ -47,9 +47,9 @@ export class MemoryClient extends Client {
     this.#nodes.aheadMs += ms;
   }
 
-  /** All events that a channel has accepted, also the settled ones. */
+  /** All events that a channel has accepted, also the settled ones, unless they are erased. */
   events<T = unknown>(channel: string): Event<T>[] {
-    return this.#nodes.channel(channel).events.map(copyOf<T>);
+    return this.#nodes.channel(channel).retained.map(copyOf<T>);
   }
 
   /** The events of a channel that have failed for good. */

@@ -41,6 +41,7 @@ interface Step {
   events: string[];
   /** Whether the last event is the job's result. */
   hasResult: boolean;
+  expectsVersion: boolean;
   endedAt: number;
 }
 
@@ -134,9 +135,23 @@ export class Steps {
   }
 
   /** Resolves with the refusal, or without if the worker has nothing more to do for the job. It waits for room. */
-  async commit(seq: number, ack: Ack, followUps: string[], result?: string): Promise<Refusal | undefined> {
+  async commit(
+    seq: number,
+    ack: Ack,
+    followUps: string[],
+    expectsVersion: boolean,
+    result?: string,
+  ): Promise<Refusal | undefined> {
     const events = result ? [...followUps, result] : followUps;
-    const step = { id: randomUUID(), seq, ack, events, hasResult: result !== undefined, endedAt: now() };
+    const step = {
+      id: randomUUID(),
+      seq,
+      ack,
+      events,
+      hasResult: result !== undefined,
+      expectsVersion,
+      endedAt: now(),
+    };
     const deadline = step.endedAt + this.nodes.timeoutMs;
     const mayWait = () => !this.stop.aborted || now() < deadline;
     let refusal = await new Promise<Refusal | undefined>((finish) => {
@@ -168,13 +183,16 @@ export class Steps {
     const seqs = new Set<number>();
     let count = 0;
     let bytes = 0;
-    for (const { seq, events } of this.#queue) {
+    for (const { seq, events, expectsVersion } of this.#queue) {
       count += events.length;
       for (const event of events) bytes += Buffer.byteLength(event);
       // Two deliveries of one event must not succeed together.
       if (seqs.size > 0 && (seqs.size === EVENTS_MAX || count > EVENTS_MAX || bytes > BYTES_MAX || seqs.has(seq)))
         break;
+      // Its versions would not be compared with the events of the steps before it, and its conflict would delay others.
+      if (expectsVersion && seqs.size > 0) break;
       seqs.add(seq);
+      if (expectsVersion) break;
     }
     return this.#queue.splice(0, seqs.size);
   }

@@ -29,6 +29,7 @@ const LISTS = {
     verdict,
   ],
   unknown_types: ({ delivery, snooze }) => [rules.unknownTypeSnoozeMs(delivery), ms(snooze)],
+  conflicts: ({ delivery, chance, pause }) => [rules.conflictPauseMs(delivery, chance), ms(pause)],
   results: ({ type, of, job, counts }) => [rules.countsAsResult(type, of ?? undefined, job), counts],
   settlements: ({ stopping, timeout, repeats }) => [rules.repeatsSettlement(ms(stopping), ms(timeout)), repeats],
   departures: ({ ending, leaves }) => [rules.leavesNode(ending), leaves],
