@@ -44,6 +44,8 @@ type FollowUp struct {
 	Message[any]
 	// Channel is where it goes.
 	Channel string
+	// Expect is the version that was given to PublishExpecting, or nil.
+	Expect *uint64
 }
 
 // output is what a handler has produced.
@@ -68,12 +70,26 @@ func (d *Delivery) output() *output {
 
 // Publish collects an event for the transaction that acknowledges the job. It is sent only if the job succeeds.
 func (d *Delivery) Publish(ctx context.Context, channel string, data any, options *PublishOptions) error {
+	return d.collect(ctx, followUp(channel, nil, data, options))
+}
+
+// PublishExpecting is like [Delivery.Publish], if the key in options has this version when the job is acknowledged.
+// Otherwise the attempt fails and publishes nothing. The job then soon runs again, so read the version in the handler.
+func (d *Delivery) PublishExpecting(ctx context.Context, channel string, version uint64, data any, options *PublishOptions) error {
+	return d.collect(ctx, followUp(channel, &version, data, options))
+}
+
+func followUp(channel string, expect *uint64, data any, options *PublishOptions) FollowUp {
+	return FollowUp{Message: Message[any]{Data: data, Options: options}, Channel: channel, Expect: expect}
+}
+
+func (d *Delivery) collect(ctx context.Context, f FollowUp) error {
 	out := d.output()
-	_, event, err := out.client.encode(ctx, data, options)
+	_, event, err := out.client.encode(ctx, f.Data, f.Options)
 	if err != nil {
 		return err
 	}
-	event = addressed(channel, event)
+	event = addressed(f.Channel, event, f.Expect)
 	out.mu.Lock()
 	defer out.mu.Unlock()
 	if out.isClosed {
@@ -82,17 +98,21 @@ func (d *Delivery) Publish(ctx context.Context, channel string, data any, option
 	if len(out.events) == eventsMax || out.bytes+len(event) > requestBytesMax {
 		return errors.New("aqueduct: a job can publish at most 1,000 events and 16 MiB; split it")
 	}
-	out.followUps = append(out.followUps, FollowUp{Message: Message[any]{Data: data, Options: options}, Channel: channel})
+	out.followUps = append(out.followUps, f)
 	out.events = append(out.events, event)
 	out.bytes += len(event)
 	return nil
 }
 
-func addressed(channel string, event []byte) []byte {
+// addressed writes an event as a transaction lists it.
+func addressed(channel string, event []byte, expect *uint64) []byte {
+	if expect != nil {
+		return fmt.Appendf(nil, `{"channel":%s,"event":%s,"expect":%d}`, jsonOf(channel), event, *expect)
+	}
 	return fmt.Appendf(nil, `{"channel":%s,"event":%s}`, jsonOf(channel), event)
 }
 
-// Published lists what the handler has given to Publish.
+// Published lists what the handler has given to Publish and PublishExpecting.
 func (d *Delivery) Published() []FollowUp {
 	out := d.output()
 	out.mu.Lock()

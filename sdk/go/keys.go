@@ -90,18 +90,11 @@ func eventsMissing(gaps [][2]uint64) error {
 // PublishExpecting is like [Client.Publish], if the key in options has this version.
 // Otherwise it publishes nothing, and its error matches [ErrVersionConflict].
 func (c *Client) PublishExpecting(ctx context.Context, channel string, version uint64, data any, options *PublishOptions) (Accepted, error) {
-	id, event, err := c.encode(ctx, data, options)
+	var transaction Transaction
+	transaction.PublishExpecting(channel, version, data, options)
+	accepted, err := c.Transact(ctx, &transaction)
 	if err != nil {
 		return Accepted{}, err
 	}
-	body := fmt.Appendf(nil, `{"id":%q,"publish":[{"channel":%s,"event":%s,"expect":%d}]}`, newID(), jsonOf(channel), event, version)
-	answer := &published{count: 1}
-	if e := c.call(ctx, request{method: "POST", path: "/v1/transactions", body: body, into: answer}); e != nil {
-		// An earlier attempt that had taken effect would have been recognized.
-		e.isUnknown = e.isUnknown && !e.Is(ErrVersionConflict)
-		e.IDs = []string{id}
-		return Accepted{}, e
-	}
-	result := answer.Accepted[0]
-	return Accepted{Seq: result.Seq, Duplicate: result.Duplicate}.of(channel, id, options), nil
+	return accepted[0], nil
 }

@@ -114,6 +114,13 @@ func unknownTypeSnooze(delivery int) time.Duration {
 	return 10 * time.Second
 }
 
+// conflictPause is the pause of a job whose expected version was out of date.
+// A random chance from 0 to 1 keeps the losers of a race from meeting again.
+func conflictPause(delivery int, chance float64) time.Duration {
+	doubled := 50 * time.Millisecond << min(max(delivery-1, 0), 32)
+	return time.Duration(float64(min(doubled, 30*time.Second)) * (1 + chance) / 2)
+}
+
 // isOfEarlierJob says whether an event that is of a job, such as "mails/17", is about an earlier one.
 // A replay has a higher sequence.
 func isOfEarlierJob(of string, job Accepted) bool {

@@ -33,6 +33,8 @@ type sharedCase struct {
 	StopTimeout                                     *seconds `json:"stop_timeout"`
 	Code                                            *string
 	Delivery                                        int
+	Chance                                          float64
+	Pause                                           *seconds
 	Job                                             Accepted
 }
 
@@ -77,6 +79,7 @@ var sharedRules = map[string]func(*testing.T, sharedCase){
 	},
 	"departures":    func(t *testing.T, c sharedCase) { equal(t, leavesNode(c.Ending), c.Leaves) },
 	"unknown_types": func(t *testing.T, c sharedCase) { equal(t, unknownTypeSnooze(c.Delivery), c.Snooze.or(0)) },
+	"conflicts":     func(t *testing.T, c sharedCase) { equal(t, conflictPause(c.Delivery, c.Chance), c.Pause.or(0)) },
 	"results":       func(t *testing.T, c sharedCase) { equal(t, countsAsResult(c.Type, c.Of, c.Job), c.Counts) },
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand"
 	"slices"
 )
 
@@ -24,7 +25,7 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 		w.client.log.Error("a job is done, but its result could not be stored", w.fields(t, "error", err)...)
 		reason := asReason(fmt.Errorf("the result could not be stored: %w", err))
 		event, _ := t.results.encode(t.ctx, failureType, job, t.key(), object{"reason": reason})
-		return addressed(t.results.channel, event)
+		return addressed(t.results.channel, event, nil)
 	}
 	if t.results != nil && len(out.events) == eventsMax {
 		return w.backOff(t, errors.New("a job with a result can publish at most 999 events; split it"))
@@ -33,12 +34,13 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 		if err == nil && out.bytes+len(event) > requestBytesMax {
 			err = errors.New("a job's result and events can have at most 16 MiB")
 		}
-		if result = addressed(t.results.channel, event); err != nil {
+		if result = addressed(t.results.channel, event, nil); err != nil {
 			result = unstorable(err)
 		}
 	}
 	wasReplaced := false
-	wasFull := false
+	// In a shared transaction, its versions would not be compared with the events of the other jobs.
+	isAlone := slices.ContainsFunc(out.followUps, func(f FollowUp) bool { return f.Expect != nil })
 	wasRestored := false
 	for {
 		s := &step{t, slices.Clip(out.events), result != nil}
@@ -46,8 +48,8 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 			s.events = append(s.events, result)
 		}
 		var e *Error
-		if wasFull {
-			e = w.transact(w.settling, []*step{s}) // By itself, it delays no others.
+		if isAlone {
+			e = w.transact(w.settling, []*step{s})
 		} else {
 			_, e = w.steps.do(w.settling, "", s, max(len(s.events), 1), out.bytes+len(result))
 		}
@@ -81,12 +83,16 @@ func (w *worker) commit(t *task, id string, out *output) verdict {
 			continue
 		case e.has(429):
 			w.client.warn("finished jobs wait for room", "error", e)
-			wasFull = true
+			isAlone = true // Then it delays no others.
 			if sleep(w.stopping, tick) {
 				continue
 			}
 			w.client.log.Warn("a job is given back, because the worker stops and its events have no room", w.fields(t)...)
 			return verdict{action: "release"}
+		case e.Is(ErrVersionConflict): // A lost race is no error of the program, and needs no time to recover from.
+			reason := asReason(errors.New("version conflict: " + e.Message))
+			w.client.log.Debug("a job has published nothing", w.fields(t, "reason", reason)...)
+			return verdict{action: "nack", DelayMs: conflictPause(t.Delivery, rand.Float64()).Milliseconds(), Reason: reason}
 		case e.Code == "id_conflict": // Retries would run the job until the id is forgotten, and then publish a second event.
 			return w.decide(t, GiveUp(e), nil)
 		default:
