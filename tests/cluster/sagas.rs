@@ -54,7 +54,7 @@ async fn a_job_that_always_conflicts_publishes_nothing_and_its_dead_letter_says_
     run(&cluster, "qos set default --proxy w max_deliveries=3 redelivery_delay=1h").await;
     run(&cluster, "pub default job").await;
     let handler = |job: Job| async move {
-        job.publish(name("accounts"), &entry("plain"))?;
+        job.publish(name("accounts"), &Event::of_body("plain").with_key("bob"))?;
         job.publish_expecting(name("accounts"), &entry("late"), 7)?;
         Ok::<(), JobError>(())
     };
@@ -63,7 +63,7 @@ async fn a_job_that_always_conflicts_publishes_nothing_and_its_dead_letter_says_
     worker.abort();
     let letter = run(&cluster, "dead ls default").await.remove(0).to_string();
     assert!(letter.contains("version conflict: publish[1]: the key has version 0"), "{letter}");
-    assert_eq!(client.key_version(&name("accounts"), "ada").await.unwrap(), 0);
+    assert_eq!(client.key_version(&name("accounts"), "bob").await.unwrap(), 0);
 }
 
 #[tokio::test]
