@@ -40,6 +40,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.room = Some(room.enter());
     }
 
+    /// Whether a large frame takes a part of that room.
+    #[doc(hidden)]
+    pub fn has_room_taken(&self) -> bool {
+        self.room.as_ref().is_some_and(|room| room.bytes() > 0)
+    }
+
     /// The bytes that are buffered but not yet returned as frames.
     pub fn held_bytes(&self) -> usize {
         self.buffer.len()

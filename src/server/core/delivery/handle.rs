@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::consumers::{ConsumerSource, Page};
 use super::cron::BlockedSchedules;
@@ -16,11 +16,13 @@ use super::request::{ConsumerId, Request, SessionId, SessionKind};
 use crate::core::consensus::Prepare;
 use crate::core::dispatch::{Departure, Explanation};
 use crate::core::machine::{Expectation, Transact, TransactionResult};
-use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, Name, ProxyId, Seq};
+use crate::types::{ChannelId, ConsumerIdentity, FilterErrors, Name, ProxyId, Seq, limits};
 use crate::wire::admin::{LegLedger, ProxyBacklog};
 
 /// The proxies whose backlogs the delivery task counts between two other inputs.
 pub(super) const BACKLOGS_AT_ONCE: usize = 64;
+/// The bytes of large messages, as they were sent, that all sessions together have in the queue.
+const LARGE_MESSAGES_BYTES: usize = 2 * limits::MESSAGE_HEAD_BYTES_MAX;
 
 /// A handle on the delivery task; cheap to clone.
 #[derive(Clone)]
@@ -29,6 +31,8 @@ pub struct Handle {
     queued: mpsc::Sender<QueuedInput>,
     /// Inputs that must not wait. Bounded by the number of sessions.
     urgent: mpsc::UnboundedSender<UrgentInput>,
+    /// Has [`LARGE_MESSAGES_BYTES`] permits.
+    large_messages: Arc<Semaphore>,
     shared: Arc<Shared>,
 }
 
@@ -53,6 +57,8 @@ pub(super) enum QueuedInput {
     /// Settlements and the pulls that follow them, to be handled in one round.
     SettleAndPull(Vec<Request>),
     Transact(SessionId, Box<Transact>, TransactionKind),
+    /// Follows the requests of a large message, with their room.
+    Release(OwnedSemaphorePermit),
     Leave(SessionId, Departure),
     /// The session is about to leave through no fault of its client.
     AwaitClaims(SessionId),
@@ -117,7 +123,8 @@ impl Handle {
         urgent: mpsc::UnboundedSender<UrgentInput>,
         shared: Arc<Shared>,
     ) -> Handle {
-        Handle { queued, urgent, shared }
+        let large_messages = Arc::new(Semaphore::new(LARGE_MESSAGES_BYTES));
+        Handle { queued, urgent, large_messages, shared }
     }
 
     /// Registers a session. Its messages and deliveries go to `outbox`.
@@ -136,6 +143,17 @@ impl Handle {
     /// Passes a request on. Waits while delivery is behind.
     pub async fn ask(&self, request: Request) {
         let _ = self.queued.send(QueuedInput::Request(request)).await;
+    }
+
+    /// Waits until the queue has room for the requests of a large message.
+    pub(crate) async fn room_for(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let bytes = bytes.min(limits::MESSAGE_HEAD_BYTES_MAX) as u32;
+        self.large_messages.clone().acquire_many_owned(bytes).await.ok()
+    }
+
+    /// Gives such room back, once the requests that are queued now have been handled.
+    pub(crate) async fn release(&self, room: OwnedSemaphorePermit) {
+        self.enqueue(QueuedInput::Release(room)).await;
     }
 
     /// Like [`Handle::ask`], for settlements and pulls that are to share a log entry.

@@ -328,6 +328,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             QueuedInput::Transact(session, transact, kind) => {
                 self.transact(session, transact, kind)
             }
+            QueuedInput::Release(room) => drop(room),
             QueuedInput::Leave(session, departure) => self.leave(session, departure),
             QueuedInput::AwaitClaims(session) => {
                 let now = self.cluster.now();

@@ -23,10 +23,13 @@ use crate::core::machine::Reply;
 use crate::support::env::{Runtime, Watch};
 use crate::transport::{Frame, FrameError, FrameReader};
 use crate::types::{ChannelId, Code, Rejection, Seq, Tenure, limits};
-use crate::wire::{AttachTarget, ClientMessage, Pong, TransactIf};
+use crate::wire::{AttachTarget, ClientMessage, Payload, Pong, Publish, Transact, TransactIf};
 
 /// Frames taken from the read buffer before their effects are carried out.
 const BURST_FRAMES: usize = 64;
+/// A larger message without events waits for room in the queue of delivery before it is decoded, because
+/// its lists can take thirty times their bytes.
+const SMALL_MESSAGE_BYTES_MAX: usize = 512;
 
 /// The half of a session that reads client frames and the replies to its proposals.
 pub(super) struct ReadLoop<R, C, E> {
@@ -46,6 +49,8 @@ pub(super) struct ReadLoop<R, C, E> {
     is_silent: bool,
     /// An attach whose start lies in a sealed page, with that page. No later frame is read before it.
     awaiting_page: Option<(ClientMessage, ChannelId, Seq)>,
+    /// A large message that is not decoded yet. No later frame is read before it.
+    awaiting_room: Option<Frame>,
     /// The bytes that further transactions may have while their versions are looked up.
     expecting_room: Arc<Semaphore>,
 }
@@ -77,6 +82,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
             is_remote,
             is_silent: false,
             awaiting_page: None,
+            awaiting_room: None,
             expecting_room: Arc::new(Semaphore::new(limits::SESSION_PUBLISH_BYTES_MAX)),
         }
     }
@@ -104,6 +110,7 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         let closed = OptionFuture::from(caller.as_ref().map(|caller| caller.registration.closed()));
         let mut closed = pin!(closed.fuse());
         let mut evaluation = None;
+        let mut room = None;
         loop {
             self.report_silence();
             let poll_pause = self.poll_sources();
@@ -120,12 +127,20 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                 self.session.on_message(message, &view);
                 continue;
             }
+            if let Some(room) = room.take() {
+                self.delivery.release(room).await;
+            }
+            if let Some(frame) = self.awaiting_room.take() {
+                room = self.delivery.room_for(frame.body.len()).await;
+                self.decode(frame);
+                continue;
+            }
             let may_read = self.may_read();
             if !may_read {
                 self.liveness.heard();
             }
             let may_hold = self.is_remote && !self.is_silent && !self.session.proxies.is_empty();
-            let check_pause = (self.session.is_bridge || may_hold)
+            let check_pause = (self.session.is_bridge || may_hold || self.reader.has_room_taken())
                 .then(|| self.liveness.pause(self.env.monotonic()));
             let pause = poll_pause.into_iter().chain(check_pause).min();
             tokio::select! { biased;
@@ -182,7 +197,12 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     /// Whether the client is a bridge that has fallen silent while another waits for its proxies. Its
     /// leader hangs, or a balancer keeps a dead connection open. A copy of its cluster takes nothing
     /// this way from a bridge that works.
+    ///
+    /// A client that has stopped inside a large frame yields too, because others need that memory.
     async fn must_yield(&mut self) -> bool {
+        if self.reader.has_room_taken() && self.liveness.is_silent_for(limits::SESSION_STALL_MS) {
+            return true;
+        }
         if !self.session.is_bridge || !self.liveness.is_silent_for(BRIDGE_SILENCE_MS) {
             return false;
         }
@@ -242,7 +262,8 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         }
         self.handle_frame(first);
         for _ in 1..BURST_FRAMES {
-            if !self.may_read() || self.session.ends_burst() || self.awaiting_page.is_some() {
+            let waits = self.awaiting_page.is_some() || self.awaiting_room.is_some();
+            if !self.may_read() || self.session.ends_burst() || waits {
                 return;
             }
             match self.reader.buffered() {
@@ -254,6 +275,15 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
     }
 
     fn handle_frame(&mut self, frame: Frame) {
+        let has_events = [Publish::KIND, Transact::KIND, TransactIf::KIND].contains(&frame.kind);
+        if has_events || frame.body.len() <= SMALL_MESSAGE_BYTES_MAX {
+            self.decode(frame);
+        } else {
+            self.awaiting_room = Some(frame);
+        }
+    }
+
+    fn decode(&mut self, frame: Frame) {
         let view = LazyView { cluster: &self.cluster, delivery: &self.delivery };
         match ClientMessage::decode(frame.kind, frame.body) {
             Ok(message) => match self.page_of_start(&message) {

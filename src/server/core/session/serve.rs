@@ -50,8 +50,8 @@ pub enum End {
     PeerGone,
     /// A frame was invalid.
     Broken(FrameError),
-    /// The client stopped reading for too long, its outbox overflowed, or it is a bridge that has
-    /// fallen silent.
+    /// The client stopped reading for too long, its outbox overflowed, or it has fallen silent as a
+    /// bridge or inside a large frame.
     Stalled,
     /// The server ended the session and sent the reason.
     Closed(Rejection),
