@@ -62,6 +62,7 @@ mod job_faults;
 mod job_lists;
 mod job_status;
 mod keys;
+mod large_requests;
 mod leases;
 mod losses;
 mod member_clusters;
