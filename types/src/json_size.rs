@@ -1,11 +1,9 @@
 //! Tells what a JSON text will take in memory, before anything is built from it.
 
-/// A value's place in a list that has just doubled, or its place and a small block of its own.
-const VALUE_BYTES: usize = 64;
-/// The first block of a list.
-const LIST_BYTES: usize = 128;
-/// The first node of a map.
-const OBJECT_BYTES: usize = 640;
+/// A parsed value, and what a request makes of it, such as its result or the reason for its refusal.
+const VALUE_BYTES: usize = 320;
+/// What the first node of a map takes beyond that.
+const OBJECT_BYTES: usize = 384;
 /// An error of serde quotes a string of the wrong type, and writes one byte as `\u{7f}`.
 const QUOTED_FACTOR: usize = 6;
 
@@ -14,7 +12,6 @@ const QUOTED_FACTOR: usize = 6;
 pub struct JsonSize {
     /// The items of all lists and the members of all objects. An empty list or object counts one.
     pub values: usize,
-    lists: usize,
     objects: usize,
     longest_string: usize,
 }
@@ -39,7 +36,6 @@ impl JsonSize {
             }
             if depth <= depth_max {
                 size.values += usize::from(matches!(byte, b'[' | b'{' | b','));
-                size.lists += usize::from(*byte == b'[');
                 size.objects += usize::from(*byte == b'{');
                 size.longest_string = size.longest_string.max(after.len() - rest.len());
             }
@@ -47,9 +43,9 @@ impl JsonSize {
         size
     }
 
-    /// The most that the parsed values take besides the bytes of their strings, as a `serde_json::Value` too.
+    /// What the values take besides the bytes of their strings. It is enough for a `serde_json::Value`.
     pub fn value_bytes(&self) -> usize {
-        self.values * VALUE_BYTES + self.lists * LIST_BYTES + self.objects * OBJECT_BYTES
+        self.values * VALUE_BYTES + self.objects * OBJECT_BYTES
     }
 
     /// The most that the parser's error takes.

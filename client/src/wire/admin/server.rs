@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use aqueduct_types::unstable::shortened;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use tarpc::ServerError;
@@ -66,6 +67,15 @@ impl Serve for Server {
         };
         let operation = request.operation();
         let response = self.0.handle(context, request).await;
-        Ok(response.unwrap_or_else(|rejection| operation.reject(rejection)))
+        let mut rejection = match response {
+            Ok(response) => match response.rejection() {
+                Some(rejection) => rejection.clone(),
+                None => return Ok(response),
+            },
+            Err(rejection) => rejection,
+        };
+        // It may quote a large request, and waits for the client after the room is given back.
+        rejection.message = shortened(&rejection.message);
+        Ok(operation.reject(rejection))
     }
 }

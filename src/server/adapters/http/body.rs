@@ -9,9 +9,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Api, ApiError, coding, limits};
 
-/// What a route makes of one value of a body, such as the result for a token, or the refusal of it.
-const RESULT_BYTES: usize = 256;
-
 /// The bytes of a request's body, and the room for them or for what is made of them.
 pub struct Body {
     pub bytes: Bytes,
@@ -84,7 +81,7 @@ impl Body {
             let message = format!("the body has {values} JSON values, and the limit is {max}");
             return Err(ApiError::malformed(message).hint("send less in one request").into());
         }
-        let parsed_bytes = bytes.len() + size.value_bytes() + size.values * RESULT_BYTES;
+        let parsed_bytes = bytes.len() + size.value_bytes();
         room.resize(bytes.len() + parsed_bytes + size.error_bytes()).map_err(ApiError::from)?;
         let parsed = parse(&bytes)?;
         room.resize(parsed_bytes).map_err(ApiError::from)?;
