@@ -18,7 +18,10 @@ export function keyPage(channel: MemoryChannel, key: string, start: string) {
   const events = eventsOf(channel, key);
   const end = channel.events.length + 1;
   const first = { all: 1, new: end }[start] ?? Number(start);
-  return { events: events.filter(({ seq }) => seq >= first), version: events.at(-1)?.seq ?? 0, next: end, end };
+  const listed = events
+    .filter(({ seq }) => seq >= first)
+    .map(({ seq, event, accepted_us }) => ({ seq, event, accepted_us }));
+  return { events: listed, version: events.at(-1)?.seq ?? 0, next: end, end };
 }
 
 /** Refuses a transaction unless the key of its event at `index` has the version that this expects, if any. */
