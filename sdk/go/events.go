@@ -174,9 +174,11 @@ func (l *listed) eventOrNil() *Event {
 	return &event
 }
 
-// key reads only the event's key.
+// key is the event's key as the cluster compares it. Another program may have given a number or a flag.
 func (l *listed) key() (key string) {
-	_ = json.Unmarshal(l.Event["partitionkey"], &key) // Most events have none.
+	if raw := l.Event["partitionkey"]; raw != nil && json.Unmarshal(raw, &key) != nil {
+		return string(raw)
+	}
 	return key
 }
 

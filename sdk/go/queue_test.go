@@ -330,6 +330,18 @@ func TestAQueueKeepsItsSettingsAndComesBackWhenRemoved(t *testing.T) {
 	says(t, plain.Result(r.ctx, job, nil), "give it KeepResults")
 }
 
+func TestAResultHasTheKeyOfItsJob(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[int](r, nil)
+	job := must(q.Enqueue(r.ctx, 1, &PublishOptions{Key: "ann"}))
+	check(q.Work(r.ctx, func(context.Context, *Job[int]) error { return nil }, &WorkOptions{UntilEmpty: true}))
+	stored, err := r.last(r.ctx, r.name+".results", job.ID, 0, 0)
+	if err != nil || stored == nil || stored.Key != "ann" {
+		t.Fatalf("the result is %+v, with the error %v", stored, err)
+	}
+}
+
 func TestAQueueSnoozesAnUnknownType(t *testing.T) {
 	t.Parallel()
 	r := connect(t)

@@ -148,8 +148,7 @@ func (w *worker) progressOf(t *task, out *output) func(any) {
 		}
 	}
 	return func(value any) {
-		job := t.event()
-		event, err := r.encode(t.ctx, progressType, Accepted{Channel: w.channel, ID: job.ID, Seq: t.Seq}, job.Key, value)
+		event, err := r.encode(t.ctx, progressType, Accepted{Channel: w.channel, ID: t.event().ID, Seq: t.Seq}, t.key(), value)
 		if err != nil {
 			r.client.warn("the progress of a job is dropped", "error", err)
 			return

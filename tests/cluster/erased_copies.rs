@@ -1,9 +1,13 @@
 //! One erasure reaches results, Django's records, forwarded dead letters, schedules and the texts of failures.
 
+use std::time::Duration;
+
+use aqueduct::client::{Client, Handlers, Job, JobError, Options, QueueOptions};
+use aqueduct::types::Name;
 use serde_json::{Value, json};
 
 use crate::filters::steps::{includes, order, publish, run, until, words};
-use crate::support::{Cluster, both, secured_cluster};
+use crate::support::{Cluster, SOON, both, cluster, secured_cluster};
 
 /// Erases after a dry run that must count the same, and checks the answer.
 async fn erase(cluster: &Cluster, arguments: &str, expected: Value) -> Value {
@@ -60,6 +64,23 @@ async fn results_are_found_by_the_id_of_their_job_or_by_its_key() {
     assert_eq!(left(&cluster, "shared").await, [2]);
     erase(&cluster, "q --filter \"id = 'b'\"", json!({"erased": 1, "results": 1})).await;
     assert_eq!(left(&cluster, "q.results").await, [6]);
+}
+
+#[tokio::test]
+async fn the_result_of_a_rust_worker_is_found_after_its_job_has_left_the_history() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "channel create q --qos history_events=0").await;
+    let client = Client::connect(Options::new(cluster.local.servers())).await.unwrap();
+    let options = QueueOptions::default().keep_results(Duration::from_secs(3600));
+    let queue = client.queue(Name::new("q").unwrap(), options);
+    queue.ensure().await.unwrap();
+    run(&cluster, "pub q x --key ann").await;
+    async fn handle(_: Job) -> Result<String, JobError> {
+        Ok("done".into())
+    }
+    let work = queue.worker().until_empty().run_handlers(Handlers::new().otherwise(handle));
+    tokio::time::timeout(SOON, work).await.unwrap().unwrap();
+    erase(&cluster, "q --key ann", json!({"erased": 0, "results": 1})).await;
 }
 
 #[tokio::test]

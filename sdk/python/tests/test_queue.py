@@ -107,6 +107,25 @@ def test_progress_is_sent_in_order_and_once_a_second() -> None:
         assert later.accepted_at - earlier.accepted_at >= timedelta(seconds=0.99)
 
 
+def test_results_failures_and_progress_have_the_key_of_their_job() -> None:
+    client = MemoryClient()
+    queue = client.queue("exports", keep_results="1d")
+    queue.enqueue("good", key="ann")
+    queue.enqueue("bad", key="bob")
+
+    def export(job: Delivery) -> None:
+        if job.data == "bad":
+            raise GiveUp("no")
+        job.progress(1)
+
+    queue.work(export, until_empty=True)
+    assert {(of.type, of.key) for of in client.events("exports.results")} == {
+        ("aqueduct.progress", "ann"),
+        ("aqueduct.result", "ann"),
+        ("aqueduct.failure", "bob"),
+    }
+
+
 def test_a_queue_without_results_says_what_to_do(
     name: str, caplog: pytest.LogCaptureFixture
 ) -> None:

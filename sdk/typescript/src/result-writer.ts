@@ -32,7 +32,7 @@ function optionsOf(type: string, { id, channel, seq, key }: KeyedJob): EventOpti
   return {
     type,
     subject: type === PROGRESS ? progressSubject(id) : id,
-    key: key || undefined,
+    key: key === "" ? undefined : key,
     attributes: { aqueductjob: `${channel}/${seq}` },
   };
 }

@@ -131,6 +131,13 @@ testIn([MEMORY], "a job that leaves no place for its result fails", async ({ cli
   await assert.rejects(queue.result(job), { reason: /at most 999 events/ });
 });
 
+testIn([MEMORY], "a result has the key of its job", async ({ client, name }) => {
+  const queue = client.queue(name, KEEP);
+  const job = await queue.enqueue(1, { key: "ann" });
+  await queue.work(() => 2, drain);
+  assert.equal((await client.last(`${name}.results`, job.id)).key, "ann");
+});
+
 testIn([MEMORY], "wrong calls of a queue say what to do", async ({ client, name }) => {
   const queue = client.queue(name);
   await assert.rejects(queue.result("id"), /give it keepResults/);

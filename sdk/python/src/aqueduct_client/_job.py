@@ -17,7 +17,7 @@ from ._events import IN_HANDLER, Delivery, Outbox
 from ._handlers import Handler
 from ._leases import ACK, Leases, Verdict
 from ._nodes import log
-from ._results import JobName
+from ._results import JobName, key_text
 from ._stack_trace import stack_trace
 from ._telemetry import JobSpan, error_scope, is_in_use, report
 
@@ -91,7 +91,7 @@ class Job:
 
     def name(self) -> JobName:
         delivery = self.delivery
-        return JobName(self.origin.channel, delivery.seq, delivery.id, delivery.key or None)
+        return JobName(self.origin.channel, delivery.seq, delivery.id, key_text(delivery.key))
 
     def fields(self) -> dict[str, Any]:
         """What names the job in a log record."""

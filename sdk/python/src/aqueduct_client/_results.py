@@ -48,6 +48,11 @@ class JobName(NamedTuple):
         return NewEvent(data, type=type, subject=subject, key=self.key, attributes=attributes)
 
 
+def key_text(key: object) -> str | None:
+    """A job's key as the cluster compares it. Another program may have given a number or a flag."""
+    return None if key is None else str(key).lower() if isinstance(key, bool) else str(key) or None
+
+
 def progress_subject(id: str) -> str:
     """The subject of a job's progress."""
     return f"{id}.progress"

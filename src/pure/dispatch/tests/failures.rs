@@ -127,6 +127,26 @@ fn the_count_of_failures_outlasts_an_idle_proxy() {
 }
 
 #[test]
+fn no_part_of_the_dispatcher_keeps_the_reason_of_an_erased_job() {
+    for is_idle in [false, true] {
+        let mut rig = Rig::new(2, 1);
+        rig.pull(2);
+        rig.nack(&[1], "no such mailbox");
+        if is_idle {
+            rig.nack(&[2], "no such mailbox");
+            rig.dispatcher.detach(PULLER, Departure::Returned);
+        }
+        rig.poll();
+        assert_eq!(rig.dispatcher.queues.is_empty(), is_idle);
+        let is_quoted = |rig: &Rig| format!("{:?}", rig.dispatcher).contains("mailbox");
+        assert!(is_quoted(&rig));
+        let channel = rig.facts.proxy(PROXY).unwrap().channel;
+        rig.dispatcher.delete_texts(&rig.facts, channel, &[PROXY]);
+        assert!(!is_quoted(&rig), "{:#?}", rig.dispatcher);
+    }
+}
+
+#[test]
 fn reasons_are_cut_and_shorter_when_very_many_events_have_failed() {
     let mut rig = Rig::new(5000, 0);
     let seqs: Vec<Seq> = (0..50).flat_map(|_| rig.pull(100)).collect();

@@ -14,6 +14,7 @@ from django.conf import settings
 from .. import _json
 from .._errors import GiveUp
 from .._events import Delivery, Event, EventOptions, NewEvent
+from .._results import key_text
 from . import _declared
 from ._interface import base
 
@@ -101,7 +102,7 @@ class Record:
             raise GiveUp('the data of a task must be {"args": [...], "kwargs": {...}}')
         priority = int(delivery.attributes.get("aqpriority", 0))
         priority = max(base.TASK_MIN_PRIORITY, min(priority, base.TASK_MAX_PRIORITY))
-        key = delivery.key or None
+        key = key_text(delivery.key)
         return cls(delivery.id, delivery.type, queue, priority, call, seq=delivery.seq, key=key)
 
     @classmethod
