@@ -48,9 +48,9 @@ pub mod http {
 
 pub mod machine {
     pub use crate::core::machine::{
-        Batch, Bridge, Calendar, Channel, Command, Machine, Proxy, RecordedOutcome, Removed, Reply,
-        SubjectKey, Target, USERS_MAX, WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate,
-        is_of_bridge,
+        Batch, Bridge, Calendar, Channel, Command, DeadLetterEffect, Machine, Proxy,
+        RecordedOutcome, Removed, ReplayTo, Reply, SubjectKey, Target, USERS_MAX,
+        WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate, is_of_bridge,
     };
 
     /// Whether some chunk has dropped the slots that nobody waits for.
