@@ -2,6 +2,8 @@ package aqueduct
 
 import (
 	"errors"
+	"fmt"
+	"net/http"
 	"strconv"
 	"testing"
 )
@@ -44,4 +46,19 @@ func TestAKeysEventsAreListedAcrossPages(t *testing.T) {
 		return nil
 	}))
 	equal(t, next, uint64(3001))
+}
+
+func TestLostAndTrimmedEventsOfAKeyAreReportedAfterTheLastPage(t *testing.T) {
+	t.Parallel()
+	pages := map[string]string{
+		"all": `"next":10,"history_start":1,"lost":[{"first":7,"last":8}]`,
+		"10":  `"next":20,"history_start":10`,
+		"20":  `"next":30,"history_start":23`,
+	}
+	r := rigOf(t, Config{URLs: []string{mock(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `{"events":[],"end":30,"version":29,%s}`, pages[r.URL.Query().Get("from")])
+	})}})
+	err := r.KeyEvents(r.ctx, "c", "k", 0, nil)
+	is(t, err, ErrEventsMissing)
+	equal(t, fmt.Sprint(err.(*Error).Missing), "[[7 8] [20 22]]")
 }

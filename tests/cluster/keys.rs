@@ -168,6 +168,111 @@ async fn a_repeat_is_no_conflict_and_a_conflict_publishes_nothing() {
 }
 
 #[tokio::test]
+async fn a_repeat_is_known_by_the_history_when_its_id_is_forgotten() {
+    let mut cluster = secured_cluster(3, "").await;
+    run(&cluster, "qos set default retention=forever index_keys=true dedup_window=0").await;
+    let open = "pub default open --key k --expect 0 --id opened";
+    assert_eq!(run(&cluster, open).await[0], json!({"seq": 1, "duplicate": false}));
+    run(&cluster, "pub default pay --key k --expect 1 --id paid").await;
+    cluster.replace_leader().await;
+    assert_eq!(run(&cluster, open).await[0], json!({"seq": 1, "duplicate": true}));
+    for other in ["open --id other", "other --id opened", "open"] {
+        fails(&cluster, &format!("pub default {other} --key k --expect 0"), 3, "version 2").await;
+    }
+    assert_eq!(listed(&cluster, "k").await, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_transaction_is_known_by_the_history_and_expects_each_version_once() {
+    let cluster = secured_cluster(1, "").await;
+    run(&cluster, "qos set default retention=forever index_keys=true dedup_window=0").await;
+    run(&cluster, "channel create mails --qos dedup_window=0").await;
+    let item = |channel: &str, id: &str, key: &str, expect: Option<u64>| {
+        let event =
+            json!({"specversion": "1.0", "id": id, "source": "/", "type": id, "partitionkey": key});
+        json!({"channel": channel, "event": event, "expect": expect})
+    };
+    let http = http(&cluster);
+    let transact =
+        async |items: Value| http.json("POST", "/v1/transactions", json!({"publish": items})).await;
+    let from = item("default", "from", "a", Some(0));
+    let rival = item("default", "rival", "a", Some(0));
+    assert_eq!(transact(json!([from, rival])).await.json(400)["at"], json!({"publish": 1}));
+    let transfer =
+        json!([from, item("default", "fee", "a", None), item("default", "to", "b", Some(0))]);
+    for duplicate in [false, true] {
+        let answer = transact(transfer.clone()).await.json(200);
+        let placed = [1, 2, 3].map(|seq| json!({"seq": seq, "duplicate": duplicate}));
+        assert_eq!(answer["accepted"], json!(placed));
+    }
+    transact(json!([from, item("default", "rival", "b", Some(0))])).await.json(409);
+
+    let mailed = json!([item("default", "open", "c", Some(0)), item("mails", "mail", "c", None)]);
+    transact(mailed.clone()).await.json(200);
+    let refused = transact(mailed).await.json(400);
+    assert!(refused.to_string().contains("has stored this event as 4"), "{refused}");
+}
+
+#[tokio::test]
+async fn an_event_that_would_be_left_out_is_not_accepted_at_a_version() {
+    let cluster = secured_cluster(1, "").await;
+    run(&cluster, "qos set default retention=forever index_keys=true on_same_subject=keep_first")
+        .await;
+    run(&cluster, "proxy create default worker").await;
+    let first = "pub default ann --key k --expect 0 --id after-0 --event-name report";
+    for duplicate in [false, true] {
+        assert_eq!(run(&cluster, first).await[0], json!({"seq": 1, "duplicate": duplicate}));
+    }
+    fails(&cluster, "pub default joe --key k --expect 0 --id after-0", 3, "has version 1").await;
+    fails(&cluster, "pub default joe --key k --expect 1 --id after-0", 3, "other content").await;
+    let same_subject = "pub default joe --key k --expect 1 --event-name report";
+    fails(&cluster, same_subject, 3, "same subject is pending").await;
+    let path = "/v1/channels/default/events?key=h&expect=0&id_header=X-Delivery";
+    let hook = http(&cluster).header("X-Delivery", "7");
+    hook.json("POST", path, json!(1)).await.json(200);
+    assert_eq!(hook.json("POST", path, json!(1)).await.json(200)["accepted"][0]["duplicate"], true);
+    hook.json("POST", path, json!(2)).await.json(409);
+
+    // A cancellation frees the id, but the event stays in the history.
+    run(&cluster, "jobs cancel default worker --id after-0").await;
+    assert_eq!(run(&cluster, first).await[0], json!({"seq": 1, "duplicate": true}));
+    assert_eq!(listed(&cluster, "k").await, [1]);
+}
+
+#[tokio::test]
+async fn a_key_with_the_hash_of_a_long_key_is_read_and_written() {
+    let cluster = secured_cluster(1, "event_records_max = 1000\n").await;
+    run(&cluster, "qos set default retention=forever index_keys=true").await;
+    let mut versions = vec![0];
+    for _ in 0..2 {
+        run(&cluster, "pub default x --key plumless --count 70000 --quiet").await;
+        let append = format!("pub default x --key buckeroo --expect {}", versions.last().unwrap());
+        versions.push(run(&cluster, &append).await[0]["seq"].as_u64().unwrap());
+    }
+    assert_eq!(listed(&cluster, "buckeroo").await, [70_001, 140_002]);
+    assert_eq!(order(&run(&cluster, "keys get default plumless --from 140001").await), [140_001]);
+}
+
+#[tokio::test]
+async fn a_page_of_a_key_shows_that_the_history_was_trimmed_since_the_one_before() {
+    let cluster = secured_cluster(1, "").await;
+    run(&cluster, "qos set default retention=forever index_keys=true").await;
+    run(&cluster, "pub default x --key k --count 5 --quiet").await;
+    let page = async |query: &str| {
+        http(&cluster).get(&format!("/v1/channels/default/keys/k?{query}")).await.json(200)
+    };
+    let first = page("max=1").await;
+    assert_eq!([&first["history_start"], &first["next"]], [1, 2]);
+    run(&cluster, "qos set default history_events=2 --yes").await;
+    run(&cluster, "proxy create default reader --from new").await;
+    until(&cluster, "channel show default", json!({"first_retained": 4})).await;
+    let second = page("from=2").await;
+    assert_eq!(second["history_start"], 4);
+    assert!(second["warnings"].to_string().contains("no longer retains"), "{second}");
+    fails(&cluster, "keys get default k --from 2", 0, "before sequence 4").await;
+}
+
+#[tokio::test]
 async fn readers_filters_audits_and_restores_pass_erased_events_of_sealed_pages() {
     let mut cluster = sealed_history(1).await;
     run(&cluster, "proxy create default waiting --from all").await;

@@ -6,6 +6,7 @@ use std::fs;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use aqueduct::client::{Client, Options};
 use serde_json::{Value, json};
 
 use crate::backup::copies::{back_up, restore_into};
@@ -331,9 +332,28 @@ async fn give_up_and_restore(mut cluster: Cluster, lost: RangeInclusive<u64>) {
     fails(&cluster, &format!("sub default --from {first} --max 3"), 1, &gap).await;
     let rest = run(&cluster, &format!("events ls default --from {}", lost.end() + 1)).await;
     assert_eq!(rest[0]["seq"], lost.end() + 1);
+    assert_keys_name_the_gap(&cluster, &lost).await;
     let backup = back_up(&cluster).await;
     restore_into(&mut cluster, &backup, &[]).await;
     assert_all_but(&cluster, lost).await;
+}
+
+/// Nobody knows the keys of lost events, so each list that passes them must name them.
+async fn assert_keys_name_the_gap(cluster: &Cluster, lost: &RangeInclusive<u64>) {
+    let (first, last) = (*lost.start(), *lost.end());
+    let gap = format!("is missing events {first} to {last}");
+    run(cluster, "qos set default index_keys=true").await;
+    fails(cluster, "keys get default ada", 1, &gap).await;
+    fails(cluster, &format!("keys get default ada --from {first}"), 1, &gap).await;
+    run(cluster, &format!("keys get default ada --from {}", last + 1)).await;
+    let http = Http::new(cluster.local.nodes[0].ready.http_addr.clone()).token(CLIENT_TOKEN);
+    let page = http.get("/v1/channels/default/keys/ada").await.json(200);
+    assert_eq!(page["lost"], json!([{"first": first, "last": last}]), "{page}");
+    assert!(page["warnings"].to_string().contains("may lack events"), "{page}");
+    let options = Options::new(cluster.local.servers()).token(CLIENT_TOKEN);
+    let client = Client::connect(options).await.unwrap();
+    let refused = client.key_events(&"default".parse().unwrap(), "ada").await.unwrap_err();
+    assert!(refused.to_string().contains(&gap), "{refused}");
 }
 
 #[tokio::test]

@@ -3,11 +3,20 @@
 import asyncio
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
 from conftest import Cluster
 
-from aqueduct_client import AqueductError, AsyncClient, Client, NewEvent, VersionConflict
+from aqueduct_client import (
+    AqueductError,
+    AsyncClient,
+    Client,
+    EventsMissing,
+    NewEvent,
+    VersionConflict,
+    _keys,
+)
 
 
 @pytest.fixture
@@ -63,3 +72,21 @@ def test_a_keys_events_are_listed_across_pages(
             return [event.seq async for event in other.key_events(indexed, "1", after=2998)]
 
     assert asyncio.run(newest()) == [3000, 3001]
+
+
+def test_lost_and_trimmed_events_are_reported_after_the_others(
+    client: Client, indexed: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for _ in range(2):
+        client.publish_batch(indexed, [NewEvent(n, key="k") for n in range(600)])
+    read = _keys._page
+    changes = [{"lost": [{"first": 7, "last": 8}]}, {"history_start": 1003}]
+
+    async def with_gaps(*arguments: Any) -> Any:
+        return await read(*arguments) | changes.pop(0)
+
+    monkeypatch.setattr(_keys, "_page", with_gaps)
+    listed: list[Any] = []
+    with pytest.raises(EventsMissing, match="events 7 to 8 and later") as missing:
+        listed.extend(client.key_events(indexed, "k"))
+    assert (len(listed), missing.value.ranges) == (1200, [(7, 8), (1001, 1002)])

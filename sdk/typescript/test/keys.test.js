@@ -1,7 +1,10 @@
 // The events of a key, and expected versions.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
 import { test } from "node:test";
+import { Client } from "aqueduct-client";
 import { setUp } from "./cluster.js";
 
 async function setUpKeys() {
@@ -42,4 +45,24 @@ test("a key's events are listed across pages", async () => {
   const odd = Array.from({ length: 1500 }, (_, n) => 2 * n + 1);
   assert.deepEqual(await sequences(client.keyEvents(channel, "0")), odd);
   assert.deepEqual(await sequences(client.keyEvents(channel, "1", { after: 2996 })), [2998, 3000]);
+});
+
+test("lost and trimmed events of a key are reported after the last page", async (context) => {
+  const pages = [
+    { next: 10, history_start: 1, lost: [{ first: 7, last: 8 }] },
+    { next: 20, history_start: 10 },
+    { next: 30, history_start: 23 },
+  ];
+  const node = createServer((_, response) => {
+    const page = { events: [], end: 30, version: 29, ...pages.shift() };
+    response.writeHead(200, { connection: "close" }).end(JSON.stringify(page));
+  });
+  await once(node.listen(0, "127.0.0.1"), "listening");
+  context.after(() => node.close());
+  const ranges = [
+    { first: 7, last: 8 },
+    { first: 20, last: 22 },
+  ];
+  const events = new Client(`127.0.0.1:${node.address().port}`).keyEvents("c", "k");
+  await assert.rejects(sequences(events), { name: "EventsMissing", ranges });
 });

@@ -175,3 +175,26 @@ pub struct Erased {
     #[cfg_attr(feature = "openapi", schema(ignore))]
     pub has_begun_again: bool,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::ClusterId;
+
+    #[test]
+    fn only_a_history_that_was_trimmed_past_the_next_page_is_a_gap() {
+        let name = Name::new("c").unwrap();
+        let check = |starts_and_nexts: [(Seq, Seq); 2]| {
+            let mut gaps = KeyGaps::default();
+            for (start, next) in starts_and_nexts {
+                let mut page = EventPage::new(ClusterId(1), name.clone(), ChannelId(1));
+                (page.history_start, page.next, page.end) = (Some(start), next, 100);
+                gaps.note(&page);
+            }
+            gaps.check(&name).map_err(|why| why.message)
+        };
+        assert_eq!(check([(1, 10), (10, 100)]), Ok(()));
+        assert_eq!(check([(20, 10), (30, 100)]), Ok(()));
+        assert!(check([(1, 10), (30, 100)]).unwrap_err().ends_with("events 10 to 29"));
+    }
+}
