@@ -307,7 +307,7 @@ impl QosValidation {
         QosValidation { ok: errors.is_empty(), level, errors, possible }
     }
 
-    /// Parses a [`QosSpec`] for the given level, in its order. The error lists every invalid entry.
+    /// Parses a [`QosSpec`] for the given level, in its order. The error lists up to 100 invalid entries.
     #[doc(hidden)]
     pub fn entries(level: Level, requested: &QosSpec) -> Result<Vec<QosEntry>, Vec<QosFault>> {
         let parse = |name: &str, value: &str| {
@@ -320,6 +320,10 @@ impl QosValidation {
             match parse(name, value) {
                 Ok(entry) => entries.push(entry),
                 Err(error) => faults.push(QosFault::new(&error, name, value)),
+            }
+            // Each fault costs a search for similar names, and a request can have very many.
+            if faults.len() == 100 {
+                break;
             }
         }
         if faults.is_empty() { Ok(entries) } else { Err(faults) }

@@ -46,7 +46,7 @@ fn text(value: &Value) -> String {
 }
 
 impl QosInput {
-    /// The settings for `level`. The rejection lists every invalid entry.
+    /// The settings for `level`. The rejection lists the invalid entries.
     pub fn entries(&self, level: Level) -> Result<Vec<QosEntry>, Rejection> {
         QosValidation::entries(level, &self.0).map_err(|faults| {
             let faults: Vec<String> = faults.into_iter().map(|fault| fault.message).collect();
