@@ -37,8 +37,14 @@ impl Found {
         let hex = String::from_iter(MARKER.bytes().map(|byte| format!("{byte:02x}")));
         // In base64, a text has three forms, depending on its offset.
         let base64 = [0, 1, 2].map(|at| BASE64_STANDARD.encode(&MARKER[at..at + 6]));
-        if base64.iter().chain([&hex]).any(|form| text.contains(form.as_str())) {
-            note("(in hex or base64)");
+        if !base64.iter().chain([&hex]).any(|form| text.contains(form.as_str())) {
+            return;
+        }
+        note("(in hex or base64)");
+        let is_marked = |string: &&str| base64.iter().any(|form| string.contains(form.as_str()));
+        let strings = text.split('"').filter(is_marked);
+        for bytes in strings.filter_map(|string| BASE64_STANDARD.decode(string).ok()) {
+            self.search(place, &String::from_utf8_lossy(&bytes));
         }
     }
 
