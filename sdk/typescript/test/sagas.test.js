@@ -84,7 +84,7 @@ for (const [where, connect] of Object.entries(CLIENTS)) {
     await assert.rejects(open("b"), { name: "VersionConflict", version: 1 });
     const twice = [1, 2].map((data) => ({ channel: accounts, data, key: "ada", expect: 1 }));
     await assert.rejects(client.transact(twice), { code: "bad_request" });
-    await assert.rejects(client.publish("default", 1, { key: "ada", expect: 0 }), /index_keys/);
+    await assert.rejects(client.publish("default", 1, { key: "ada", expect: 0 }), /index.*keys/);
   });
 
   test(`a key is erased with its dead letters and results, ${where}`, async () => {

@@ -145,8 +145,7 @@ impl Finished<'_> {
 
     /// A lost race is no error of the program, and its next attempt need not wait for anything to recover.
     fn after_conflict(&self, error: &TransactionError) -> JobError {
-        let at = error.at.map(|item| format!("{item}: ")).unwrap_or_default();
-        let reason = format!("version conflict: {at}{}", error.rejection.message);
+        let reason = format!("version conflict: {}", error.rejection.message);
         tracing::info!(seq = self.token.seq, reason, "a job has published nothing");
         let delay = rules::pause_after_conflict(self.delivery, fastrand::f64());
         JobError(Reaction::Retry { delay, reason })
