@@ -69,7 +69,7 @@ async fn only_listings_and_the_proxy_that_waits_for_a_replay_show_it() {
 #[tokio::test]
 async fn sealed_replays_are_passed_over_and_erased() {
     let cluster = replayed_twice("event_records_max = 1000\n").await;
-    run(&cluster, "proxy rm default mailer --yes").await;
+    run(&cluster, "proxy purge default mailer --yes").await;
     publish(&cluster, "default", (0..2700).map(|n| json!({"data": n}))).await;
     until(&cluster, "channel show default", json!({"records": {"on_disk": 2048}})).await;
     assert_eq!(seqs(&cluster, "keys get default ada").await, [1]);
@@ -85,6 +85,7 @@ async fn sealed_replays_are_passed_over_and_erased() {
 async fn a_letter_in_a_dead_letter_channel_is_history_there() {
     let cluster = secured_cluster(1, "").await;
     run(&cluster, "channel create failed --qos retention=forever,index_keys=true").await;
+    run(&cluster, "proxy create failed first").await;
     run(&cluster, "proxy create default mailer --qos dead_letter_channel=failed").await;
     run(&cluster, "pub default deposit --key ada").await;
     run(&cluster, "jobs give-up default mailer 1").await;

@@ -3,7 +3,7 @@
 use super::duplicates::{add_proxy, at_level_19, letters, seek, settle_event};
 use super::filters::{PROXY, World};
 use super::pages::{Records, seal};
-use super::subjects::{CHANNEL, channel, event, publish, world_with};
+use super::subjects::{CHANNEL, channel, event, publish, sweep_at, world_with};
 use crate::machine::{Command, Machine, ReplayTo, is_of_bridge};
 use crate::types::unstable::FOREVER;
 use crate::types::{
@@ -72,6 +72,8 @@ fn a_new_proxy_skips_sealed_replays() {
     let mut world = replayed_twice(at_level_19(KEEPS_ALL));
     settle_event(&mut world, PROXY, 3, Outcome::Acked);
     (0..32).for_each(|_| publish_one(&mut world));
+    // A replay keeps the distance to its original in place of a start time, which must be past.
+    sweep_at(&mut world, 1);
     seal(&mut world.machine, &mut Records::default(), 9, 8);
     assert!(channel(&world).sealed_at(3).is_some());
     let all = add_proxy(&mut world, "all", Start::All);
