@@ -178,7 +178,9 @@ async fn an_error_of_the_filter_shows_no_value_to_a_user_who_may_not_read() {
 #[tokio::test]
 async fn an_erasure_deletes_the_reason_of_a_proxy_without_a_consumer() {
     let cluster = queue().await;
-    run(&cluster, "jobs give-up q workers 1 --reason no-mailbox").await;
+    let pulled = run(&cluster, "pull q --name workers --batch 1 --ack manual --lease 10m").await;
+    let token = pulled[0]["token"].as_str().unwrap();
+    run(&cluster, &format!("nack q workers {token} --give-up no-mailbox")).await;
     until(&cluster, "proxy show q workers", json!({"pending": 1})).await;
     let is_quoted = async || both(&cluster.run(&["explain", "q"]).await).contains("no-mailbox");
     assert!(is_quoted().await);
