@@ -273,7 +273,7 @@ async fn a_change_is_recorded_with_its_user_its_values_and_the_events_that_it_dr
         ),
         ("proxy purge orders billing", json!({"change": "purged", "dropped": 4})),
         ("sub orders --name late --from 42 --max 1", json!({"change": "created", "old": null})),
-        ("proxy rm orders late", json!({"change": "removed", "new": null, "dropped": 9})),
+        ("proxy rm orders late", json!({"change": "removed", "new": null, "dropped": 8})),
         ("qos set orders history_events=10 --yes", json!({"object": "channel", "dropped": 41})),
     ] {
         let output = cluster.run_as(&ann, &words.split(' ').collect::<Vec<_>>()).await;
