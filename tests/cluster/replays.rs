@@ -32,11 +32,16 @@ async fn a_key_has_its_event_once_and_keeps_its_version() {
     fails(&cluster, "pub default x --key bob --expect 3", 3, "has version 0").await;
     run(&cluster, "pub default second --key ada --expect 1").await;
     fails(&cluster, "pub default x --key ada --expect 3", 3, "has version 4").await;
+}
 
-    // The consumer of a replay may have stored its sequence as the version.
+#[tokio::test]
+async fn a_replay_stands_for_the_version_only_if_its_original_is_the_last_event() {
+    let cluster = replayed_twice("").await;
+    run(&cluster, "pub default second --key ada --expect 3").await;
     fail_and_replay(&cluster, 3).await;
-    run(&cluster, "pub default third --key ada --expect 5").await;
-    fails(&cluster, "pub default x --key ada --expect 5", 3, "has version 6").await;
+    // The replay 5 follows event 4, but its consumer has seen only event 1.
+    fails(&cluster, "pub default x --key ada --expect 5", 3, "has version 4").await;
+    run(&cluster, "pub default third --key ada --expect 4").await;
     assert_eq!(seqs(&cluster, "keys get default ada").await, [1, 4, 6]);
 }
 

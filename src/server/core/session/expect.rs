@@ -54,14 +54,10 @@ impl Expected {
         versions.iter().map(expected).collect()
     }
 
-    /// Whether it names a replay of the key that follows the key's last event. A consumer of that replay may have
-    /// stored its sequence as the version, and has missed nothing.
-    fn is_replay_after(&self, last: Seq, machine: &Machine, channel: ChannelId) -> bool {
-        let slot = machine.channel(channel).and_then(|channel| channel.slot(self.version));
-        self.version > last
-            && slot.is_some_and(|slot| {
-                slot.is_replay() && !slot.is_erased() && slot.order_key == OrderKey::of(&self.key)
-            })
+    /// Whether it names a replay of the key's last event. Whoever has got that replay has missed nothing.
+    fn is_replay_of(&self, last: Seq, machine: &Machine, channel: ChannelId) -> bool {
+        machine.channel(channel).and_then(|found| found.first_seq_of_replay(self.version))
+            == Some(last)
     }
 
     /// The client tells it from other refusals by its code, and finds the version in `expected`.
@@ -176,7 +172,7 @@ async fn look_up(
         let found = cluster.key_version(*channel, &one.key, *since).await.map_err(refused)?;
         cluster.read(|machine| check_history(machine, *channel)).map_err(refused)?;
         if found != one.version
-            && !cluster.read(|machine| one.is_replay_after(found, machine, *channel))
+            && !cluster.read(|machine| one.is_replay_of(found, machine, *channel))
         {
             // A finished job may have raised the version itself, and must not count as failed.
             cluster.read(|machine| machine.check_acks(transact))?;
