@@ -72,6 +72,20 @@ async fn only_listings_and_the_proxy_that_waits_for_a_replay_show_it() {
 }
 
 #[tokio::test]
+async fn the_last_events_are_counted_without_replays() {
+    let cluster = replayed_twice("").await;
+    run(&cluster, "pub default second --key ada").await;
+    fail_and_replay(&cluster, 3).await;
+    assert_eq!(seqs(&cluster, "sub default --from last:1 --until now").await, [4]);
+    assert_eq!(seqs(&cluster, "sub default --from last:2 --until now").await, [1, 4]);
+    assert_eq!(seqs(&cluster, "sub default --from all --until last:2").await, [1]);
+    assert_eq!(seqs(&cluster, "keys get default ada --from last:2").await, [1, 4]);
+    assert_eq!(seqs(&cluster, "events ls default --from last:1").await, [4, 5]);
+    run(&cluster, "proxy create default model --from last:2").await;
+    assert_eq!(Vec::from_iter(receive_all(&cluster, "default", "model").await), [1, 4]);
+}
+
+#[tokio::test]
 async fn sealed_replays_are_passed_over_and_erased() {
     let cluster = replayed_twice("event_records_max = 1000\n").await;
     run(&cluster, "proxy purge default mailer --yes").await;

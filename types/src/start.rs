@@ -56,7 +56,7 @@ impl Start {
         seq.checked_sub(LAST_BASE).filter(|count| *count <= LAST_COUNT_MAX)
     }
 
-    /// The sequence at which a [`Start::last`] begins, in a channel whose next event is `next_seq`.
+    /// The sequence at which a [`Start::last`] begins, in a channel without replays whose next event is `next_seq`.
     #[doc(hidden)]
     pub fn seq_of_last(self, next_seq: Seq) -> Option<Seq> {
         self.last_count().map(|count| next_seq.saturating_sub(count).max(1))

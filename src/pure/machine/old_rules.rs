@@ -95,8 +95,8 @@ old_rules! {
     BareBridgeAddressesArePlain until V19,
     /// The properties have the defaults of protocol 18, which `defaults.rs` lists.
     QosHasOldDefaults until V19,
-    /// The replay of a dead letter counts as history: a new or moved proxy gets it, a replay to all proxies crosses
-    /// bridges, and it makes the lookup of a version stale.
+    /// The replay of a dead letter counts as history: a new or moved proxy gets it, `last:N` counts it, a replay to all
+    /// proxies crosses bridges, and it makes the lookup of a version stale.
     ReplaysAreHistory until V19,
 }
 

@@ -333,6 +333,8 @@ impl Channel {
     /// The first retained event from `start` on, or the next event to come. A time needs the records of
     /// [`Channel::page_of_start`], or it gives the beginning of that page.
     pub fn start_seq(&self, start: Start) -> Seq {
+        let counts_replays = self.slots.level.follows(OldRule::ReplaysAreHistory);
+        let start = if counts_replays { start } else { self.resolve_last(start) };
         let retained = match start {
             Start::New => None,
             Start::All => Some(self.first_retained()),

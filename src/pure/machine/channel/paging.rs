@@ -61,6 +61,26 @@ impl Channel {
         replays
     }
 
+    /// The same start, with a sequence in place of `last:N`. Replays do not count, because they are no history.
+    ///
+    /// It loads no page. The searched range at least doubles in each round, so the work is in proportion to the
+    /// records in memory from the result on.
+    pub fn resolve_last(&self, start: Start) -> Start {
+        let Some(mut first) = start.seq_of_last(self.next_seq()) else { return start };
+        let (end, mut searched) = (self.next_seq(), self.next_seq());
+        while first < searched {
+            let from = first.min(searched.saturating_sub(end - searched));
+            let is_new = |seq: &&Seq| **seq < searched && self.first_seq_of_replay(**seq).is_some();
+            for replay in self.replays_from(from).iter().rev().filter(is_new) {
+                if *replay >= first {
+                    first = first.saturating_sub(1).max(1);
+                }
+            }
+            searched = from;
+        }
+        Start::Seq(first)
+    }
+
     /// A sequence in the sealed page within which `start` lies, if that is a time of the log.
     pub fn page_of_start(&self, start: Start) -> Option<Seq> {
         let Start::Time(ms) = start else { return None };

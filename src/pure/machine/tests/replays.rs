@@ -68,6 +68,23 @@ fn a_seek_keeps_only_the_replays_that_were_pending() {
 }
 
 #[test]
+fn the_last_events_are_counted_without_replays_from_level_19() {
+    let mut world = replayed_twice(world_with(KEEPS_ALL));
+    (3..60)
+        .filter(|seq| *seq != 4)
+        .for_each(|seq| fail_and_replay(&mut world, PROXY, seq, ReplayTo::Proxy));
+    let before = add_proxy(&mut world, "before", Start::last(2));
+    assert_eq!(pending(&world, before), [59, 60]);
+    world.apply(Command::BeginProtocol19).unwrap();
+    let mut proxy = add_proxy(&mut world, "after", Start::last(1));
+    assert_eq!(pending(&world, proxy), [4]);
+    for (count, events) in [(2, vec![1, 4]), (0, vec![]), (u64::MAX, vec![1, 4]), (1, vec![4])] {
+        proxy = seek(&mut world, proxy, Start::last(count));
+        assert_eq!(pending(&world, proxy), events, "last:{count}");
+    }
+}
+
+#[test]
 fn a_new_proxy_skips_sealed_replays() {
     let mut world = replayed_twice(at_level_19(KEEPS_ALL));
     settle_event(&mut world, PROXY, 3, Outcome::Acked);
@@ -78,6 +95,8 @@ fn a_new_proxy_skips_sealed_replays() {
     assert!(channel(&world).sealed_at(3).is_some());
     let all = add_proxy(&mut world, "all", Start::All);
     assert_eq!(pending(&world, all), Vec::from_iter([1].into_iter().chain(4..=36)));
+    let last = add_proxy(&mut world, "last", Start::last(34));
+    assert_eq!(pending(&world, last), pending(&world, all));
 }
 
 #[test]

@@ -60,6 +60,7 @@ impl Session {
         self.consumers.insert(attach.consumer, consumer);
         match attach.target.clone() {
             AttachTarget::Volatile { start, resume_after, types } => {
+                let start = view.resolve_last(channel.id, start);
                 let next = view.next_seq(channel.id);
                 let next_seq = match (resume_after, start) {
                     // Best-effort events of an earlier leader are lost, and their number is
@@ -69,14 +70,12 @@ impl Session {
                     }
                     (None, Start::New) => next,
                     (None, Start::All) => view.retained_from(channel.id, 1),
-                    (None, Start::Seq(seq)) => {
-                        view.retained_from(channel.id, start.seq_of_last(next).unwrap_or(seq))
-                    }
+                    (None, Start::Seq(seq)) => view.retained_from(channel.id, seq),
                     (None, Start::Time(ms)) => view.retained_since(channel.id, ms),
                 };
                 let first = match start {
                     Start::New | Start::All => 1,
-                    Start::Seq(seq) => start.seq_of_last(next).unwrap_or(seq),
+                    Start::Seq(seq) => seq,
                     Start::Time(ms) => view.retained_since(channel.id, ms),
                 };
                 let resumes = resume_after.map(|_| first);

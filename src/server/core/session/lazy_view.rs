@@ -10,8 +10,8 @@ use crate::core::access::Principal;
 use crate::core::delivery::{Cluster, Handle};
 use crate::core::machine::Command;
 use crate::types::{
-    ChannelId, Code, LaneId, LaneQos, MemberCluster, Name, ProxyId, Rejection, Seq, Timestamp,
-    TokenDigest,
+    ChannelId, Code, LaneId, LaneQos, MemberCluster, Name, ProxyId, Rejection, Seq, Start,
+    Timestamp, TokenDigest,
 };
 use crate::wire::OpenLane;
 
@@ -45,6 +45,15 @@ impl<C: Cluster> View for LazyView<'_, C> {
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq {
         self.cluster
             .read_pair(|machines| MachineView(machines.of(channel)).retained_from(channel, from))
+    }
+
+    fn resolve_last(&self, channel: ChannelId, start: Start) -> Start {
+        // Most starts need no look at the machine.
+        if start.last_count().is_none() {
+            return start;
+        }
+        self.cluster
+            .read_pair(|machines| MachineView(machines.of(channel)).resolve_last(channel, start))
     }
 
     fn retained_since(&self, channel: ChannelId, ms: u64) -> Seq {

@@ -8,7 +8,7 @@ use super::view::{
 use crate::core::access::Principal;
 use crate::core::machine::{Command, Lane, Machine};
 use crate::types::{
-    ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, QosKey, Rejection, Seq, Side,
+    ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, QosKey, Rejection, Seq, Side, Start,
     Timestamp, TokenDigest,
 };
 use crate::wire::{LaneTarget, OpenLane};
@@ -48,6 +48,10 @@ impl View for MachineView<'_> {
             return from;
         }
         channel.next_retained(from).unwrap_or(channel.next_seq())
+    }
+
+    fn resolve_last(&self, channel: ChannelId, start: Start) -> Start {
+        self.0.channel(channel).map_or(start, |channel| channel.resolve_last(start))
     }
 
     fn retained_since(&self, channel: ChannelId, ms: u64) -> Seq {

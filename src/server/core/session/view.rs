@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::core::access::Principal;
 use crate::core::machine::Command;
 use crate::types::{
-    ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq, Timestamp,
-    TokenDigest,
+    ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq, Start,
+    Timestamp, TokenDigest,
 };
 use crate::wire::OpenLane;
 
@@ -30,6 +30,9 @@ pub trait View {
     /// The first retained event at or after `from`, or the next one. It is `from` if that was given up as
     /// lost, so that a subscriber is told of the gap.
     fn retained_from(&self, channel: ChannelId, from: Seq) -> Seq;
+
+    /// The same start, with a sequence in place of `last:N`.
+    fn resolve_last(&self, channel: ChannelId, start: Start) -> Start;
 
     /// The first retained event accepted at this time or later, in milliseconds since the Unix
     /// epoch, or the next one.

@@ -45,14 +45,14 @@ impl AdminContext {
             criteria.subscription = proxy.map(|proxy| subscription(machine, proxy));
             let mut page = self.empty_page(channel);
             page.end = channel.next_seq().min(query.end.unwrap_or(Seq::MAX));
-            let start = machine.calendar().log_start(query.from);
+            let start = channel.resolve_last(machine.calendar().log_start(query.from));
             if channel.page_of_start(start).is_some() {
                 return Ok(None);
             }
             let range = channel.start_seq(start)..page.end;
             // The range begins after any lost events at the start.
             let first = match start {
-                Start::Seq(seq) => start.seq_of_last(channel.next_seq()).unwrap_or(seq),
+                Start::Seq(seq) => seq,
                 _ => range.start,
             };
             let candidates = Candidates::new(machine, channel, self.origin(channel), proxy, range);

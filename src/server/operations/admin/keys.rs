@@ -32,10 +32,13 @@ impl AdminContext {
         let id = page.channel_id;
         let version = replica.keys().version(id, &query.key, page.end).await?;
         let max = query.max.unwrap_or(u64::MAX).min(PAGE_EVENTS_MAX) as usize;
-        let mut from = self.first_seq(name, query.from).await?;
+        let start = replica.read(|machine| {
+            find_channel(machine, name).map(|found| found.resolve_last(query.from))
+        })?;
+        let mut from = self.first_seq(name, start).await?;
         // `from` lies behind any lost events at the start.
-        let first = match query.from {
-            Start::Seq(seq) => query.from.seq_of_last(page.end).unwrap_or(seq),
+        let first = match start {
+            Start::Seq(seq) => seq,
             _ => from,
         };
         let history_start =

@@ -89,9 +89,8 @@ impl Until {
             End::Time(ms) => until.bound_of_time(ms).await?,
             End::Now => Bound::Seq(present.end.saturating_sub(1)),
             End::Last(count) => {
-                let next = present.end;
-                let seq = Start::last(count).seq_of_last(next).unwrap_or(next);
-                Bound::Seq(seq.min(next.saturating_sub(1)))
+                let page = until.locate(Start::last(count)).await?;
+                Bound::Seq(page.next.min(page.end.saturating_sub(1)))
             }
         };
         Ok(until)
