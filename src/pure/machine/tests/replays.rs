@@ -7,7 +7,8 @@ use super::subjects::{CHANNEL, channel, event, publish, sweep_at, world_with};
 use crate::machine::{Command, Machine, ReplayTo, is_of_bridge};
 use crate::types::unstable::FOREVER;
 use crate::types::{
-    BridgeSpec, Direction, Leg, Name, OrderKey, Outcome, ProxyId, QosKey, Seq, Start, Subscription,
+    BridgeSpec, Direction, Leg, Name, OrderKey, Outcome, ProxyId, Qos, QosKey, Seq, Start,
+    Subscription,
 };
 
 const KEEPS_ALL: &[(QosKey, i64)] = &[(QosKey::RETENTION, FOREVER)];
@@ -97,6 +98,31 @@ fn a_new_proxy_skips_sealed_replays() {
     assert_eq!(pending(&world, all), Vec::from_iter([1].into_iter().chain(4..=36)));
     let last = add_proxy(&mut world, "last", Start::last(34));
     assert_eq!(pending(&world, last), pending(&world, all));
+}
+
+#[test]
+fn a_first_proxy_gets_a_waiting_replay_only_if_it_begins_after_the_original() {
+    for (start, events) in [(Start::UNSET, [2]), (Start::All, [1])] {
+        let mut world = at_level_19(KEEPS_ALL);
+        let (name, qos, types) = (Name::own(1, 1), Qos::default(), Subscription::default());
+        let private = Command::CreateProxy {
+            channel: CHANNEL,
+            name: name.clone(),
+            start: Start::New,
+            admin: None,
+            qos,
+            types,
+        };
+        world.apply(private).unwrap();
+        let private = channel(&world).proxy(&name).unwrap();
+        publish_one(&mut world);
+        world.apply(Command::DeleteProxy { proxy: PROXY }).unwrap();
+        fail_and_replay(&mut world, private, 1, ReplayTo::Proxy);
+        let first = add_proxy(&mut world, "first", start);
+        assert_eq!(pending(&world, first), events);
+        let second = add_proxy(&mut world, "second", Start::Seq(2));
+        assert_eq!(pending(&world, second), [0; 0]);
+    }
 }
 
 #[test]
