@@ -106,7 +106,7 @@ func TestAJobThatPublishesUnderTheIDOfAnotherEventIsGivenUp(t *testing.T) {
 	work(r, q, nil, func(ctx context.Context, job *Job[int]) error {
 		return job.Publish(ctx, mails, "other", &PublishOptions{ID: "mail-17"})
 	})
-	says(t, q.Result(r.ctx, must(q.Enqueue(r.ctx, 1, nil)), nil), "event 1, which is stored")
+	says(t, q.Result(r.ctx, must(q.Enqueue(r.ctx, 1, nil)), nil), "event 1, which was accepted")
 	equal(t, len(r.history(mails)), 1)
 }
 

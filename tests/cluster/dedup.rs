@@ -81,7 +81,7 @@ async fn another_event_under_a_known_id_is_refused_unless_its_sender_cannot_be_c
         assert_eq!(answer.json(200)["accepted"], json!([{"seq": 3, "duplicate": is_duplicate}]));
     }
     let refused = cluster.run(&["pub", "default", "third", "--id", "7"]).await;
-    assert!(!refused.status.success() && both(&refused).contains("event 3, which is stored"));
+    assert!(!refused.status.success() && both(&refused).contains("event 3, which was accepted"));
 }
 
 #[tokio::test]

@@ -95,7 +95,7 @@ async fn a_job_that_publishes_under_the_id_of_another_event_is_given_up() {
     tokio::time::timeout(SOON, worked).await.unwrap().unwrap();
     let status = queue.status("a").await.unwrap();
     assert_eq!((status.phase, status.attempts), (JobPhase::Failed, Some(1)));
-    assert!(status.reason.unwrap().contains("event 1, which is stored"));
+    assert!(status.reason.unwrap().contains("event 1, which was accepted"));
 }
 
 #[tokio::test]

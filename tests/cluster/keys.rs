@@ -254,6 +254,21 @@ async fn a_key_with_the_hash_of_a_long_key_is_read_and_written() {
 }
 
 #[tokio::test]
+async fn a_late_repeat_does_not_bring_an_erased_event_back() {
+    let cluster = secured_cluster(1, "").await;
+    run(&cluster, "qos set default retention=forever index_keys=true").await;
+    let first = "pub default x --key k --id a --expect 0";
+    run(&cluster, first).await;
+    run(&cluster, "events erase default --key k --yes").await;
+    assert_eq!(run(&cluster, first).await, [json!({"seq": 1, "duplicate": true})]);
+    let other = "pub default y --key k --id a --expect 0";
+    fails(&cluster, other, 3, "event 1, which was accepted with other content").await;
+    assert_eq!(listed(&cluster, "k").await, [0; 0]);
+    run(&cluster, "pub default y --key k --id b --expect 0").await;
+    assert_eq!(listed(&cluster, "k").await, [2]);
+}
+
+#[tokio::test]
 async fn a_page_of_a_key_shows_that_the_history_was_trimmed_since_the_one_before() {
     let cluster = secured_cluster(1, "").await;
     run(&cluster, "qos set default retention=forever index_keys=true").await;

@@ -235,7 +235,7 @@ def test_an_id_names_one_job_until_that_is_cancelled(either: Client, name: str) 
         lambda: queue.enqueue("paid", id="17"),
         lambda: either.transact([(name, NewEvent(0)), (name, NewEvent("paid", id="17"))]),
     ):
-        with pytest.raises(AqueductError, match="event 1, which is stored.*id_conflict"):
+        with pytest.raises(AqueductError, match="event 1, which was accepted.*id_conflict"):
             call()
     with pytest.raises(AqueductError, match="partly_accepted"):
         queue.enqueue_batch([NewEvent("paid", id="17"), NewEvent("other")])
@@ -536,7 +536,7 @@ def test_a_job_that_publishes_under_the_id_of_another_event_is_given_up(
     mails.enqueue("first", id="mail-17")
     job = queue.enqueue(1)
     queue.work(lambda job: job.publish(mails.name, "other", id="mail-17"), until_empty=True)
-    with pytest.raises(JobFailed, match="event 1, which is stored"):
+    with pytest.raises(JobFailed, match="event 1, which was accepted"):
         queue.result(job)
     assert (queue.status(job).attempts, mails.backlog().ready) == (1, 1)
 

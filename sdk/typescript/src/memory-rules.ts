@@ -136,8 +136,8 @@ export function checkRepeat(event: Sent, first?: { event: Sent; seq?: number }):
         .sort(),
     );
   if (!first || (attributes(event) === attributes(first.event) && bodyOf(event).equals(bodyOf(first.event)))) return;
-  const owner = first.seq ? `event ${first.seq}, which is stored and` : "an earlier event that";
-  refuse(409, "id_conflict", `the id belongs to ${owner} has other content`);
+  const owner = first.seq ? `event ${first.seq}, which was accepted` : "an earlier event";
+  refuse(409, "id_conflict", `the id belongs to ${owner} with other content`);
 }
 
 /** Refuses an event that a node with the default settings would not take. */

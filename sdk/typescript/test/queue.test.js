@@ -523,7 +523,7 @@ testIn([MEMORY, CLUSTER], "a job that publishes under another event's id is give
   await mails.enqueue("first", { id: "mail-17" });
   const job = await queue.enqueue(1);
   await queue.work((job) => job.publish(mails.name, "other", { id: "mail-17" }), drain);
-  await assert.rejects(queue.result(job), { name: "JobFailed", reason: /event 1, which is stored/ });
+  await assert.rejects(queue.result(job), { name: "JobFailed", reason: /event 1, which was accepted/ });
   assert.deepEqual([(await queue.status(job)).attempts, (await mails.backlog()).ready], [1, 1]);
 });
 

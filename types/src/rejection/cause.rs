@@ -16,7 +16,7 @@ pub enum Cause {
     QueueFull { name: Name },
     /// The leader is building a channel's index of keys, which lacks `behind` events.
     IndexBuilding { behind: u64 },
-    /// The event has the id of event `seq`, which is stored and has other content.
+    /// The event has the id of event `seq`, which was accepted with other content.
     IdConflict { seq: u64 },
     /// An operator has closed the connection.
     ClosedByOperator,
@@ -101,7 +101,7 @@ impl Cause {
             ),
             Cause::IdConflict { seq } => (
                 Code::BadRequest,
-                format!("the id belongs to event {seq}, which is stored and has other content"),
+                format!("the id belongs to event {seq}, which was accepted with other content"),
                 "give each event an id of its own, and send the same data in a repeat".into(),
             ),
             Cause::ClosedByOperator => {

@@ -178,8 +178,8 @@ class Proxy:
 def check_repeat(stored: Stored, first: Stored | None) -> None:
     """Refuses another event under a known id."""
     if first and first.content() != stored.content():
-        owner = f"event {first.seq}, which is stored and" if first.seq else "an earlier event that"
-        raise refusal(409, "id_conflict", f"the id belongs to {owner} has other content")
+        owner = f"event {first.seq}, which was accepted" if first.seq else "an earlier event"
+        raise refusal(409, "id_conflict", f"the id belongs to {owner} with other content")
 
 
 def _seq(token: str) -> int:

@@ -66,7 +66,7 @@ fn the_words_of_each_cause_are_those_of_protocol_18() {
              `aqueduct cluster release`",
         ),
         (Code::Overloaded, "the index of keys is being built, and "),
-        (Code::BadRequest, "the id belongs to event 5, which is stored and has other content"),
+        (Code::BadRequest, "the id belongs to event 5, which was accepted with other content"),
         (Code::BadRequest, "there is no user 'a'"),
         (Code::BadRequest, "user 'a' already exists"),
         (Code::BadRequest, "the channel has no schedule 'a'"),
