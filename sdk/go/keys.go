@@ -42,11 +42,12 @@ func (c *Client) KeyVersion(ctx context.Context, channel, key string) (uint64, e
 // The Seq of the last one is the key's version. If some may be missing, it returns [ErrEventsMissing] after the others.
 func (c *Client) KeyEvents(ctx context.Context, channel, key string, after uint64, each func(*Event) error) error {
 	from := "all"
+	var due uint64 // the sequence from which the next page must be whole, or 0
 	if after > 0 {
-		from = strconv.FormatUint(after+1, 10)
+		due = after + 1
+		from = strconv.FormatUint(due, 10)
 	}
 	var missing [][2]uint64
-	var due uint64 // where the next page begins, if that was within the history
 	for {
 		page, err := c.keyPage(ctx, channel, key, from)
 		if err != nil {
@@ -83,7 +84,7 @@ func eventsMissing(gaps [][2]uint64) error {
 	if len(gaps) > 1 {
 		message += " and later ones"
 	}
-	hint := "they were given up as lost, or have left the history meanwhile"
+	hint := "they were given up as lost, or have left the history"
 	return &Error{Code: "events_missing", Message: message, Hint: hint, Missing: gaps}
 }
 

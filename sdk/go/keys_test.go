@@ -62,3 +62,15 @@ func TestLostAndTrimmedEventsOfAKeyAreReportedAfterTheLastPage(t *testing.T) {
 	is(t, err, ErrEventsMissing)
 	equal(t, fmt.Sprint(err.(*Error).Missing), "[[7 8] [20 22]]")
 }
+
+func TestEventsThatWereTrimmedAfterAVersionAreReported(t *testing.T) {
+	t.Parallel()
+	r := rigOf(t, Config{URLs: []string{mock(t, func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"events":[],"next":6,"end":6,"version":0,"history_start":4}`)
+	})}})
+	err := r.KeyEvents(r.ctx, "c", "k", 1, nil)
+	is(t, err, ErrEventsMissing)
+	equal(t, fmt.Sprint(err.(*Error).Missing), "[[2 3]]")
+	check(r.KeyEvents(r.ctx, "c", "k", 3, nil))
+	check(r.KeyEvents(r.ctx, "c", "k", 0, nil))
+}

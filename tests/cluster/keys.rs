@@ -284,7 +284,9 @@ async fn a_page_of_a_key_shows_that_the_history_was_trimmed_since_the_one_before
     let second = page("from=2").await;
     assert_eq!(second["history_start"], 4);
     assert!(second["warnings"].to_string().contains("no longer retains"), "{second}");
-    fails(&cluster, "keys get default k --from 2", 0, "before sequence 4").await;
+    fails(&cluster, "keys get default k --from 2", 1, "missing events 2 to 3").await;
+    assert_eq!(order(&run(&cluster, "keys get default k --from 4").await), [4, 5]);
+    assert_eq!(listed(&cluster, "k").await, [4, 5]);
 }
 
 #[tokio::test]

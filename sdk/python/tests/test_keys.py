@@ -90,3 +90,15 @@ def test_lost_and_trimmed_events_are_reported_after_the_others(
     with pytest.raises(EventsMissing, match="events 7 to 8 and later") as missing:
         listed.extend(client.key_events(indexed, "k"))
     assert (len(listed), missing.value.ranges) == (1200, [(7, 8), (1001, 1002)])
+
+
+def test_events_that_were_trimmed_after_a_version_are_reported(client: Client) -> None:
+    name = f"c{uuid.uuid4().hex}"
+    client.ensure_channel(name, qos={"index_keys": True, "history_events": 2})
+    client.publish_batch(name, [NewEvent(n, key="k") for n in range(5)])
+    listed: list[Any] = []
+    with pytest.raises(EventsMissing) as missing:
+        listed.extend(client.key_events(name, "k", after=1))
+    assert ([event.seq for event in listed], missing.value.ranges) == ([4, 5], [(2, 3)])
+    assert list(client.key_events(name, "k", after=3)) == listed
+    assert list(client.key_events(name, "k")) == listed

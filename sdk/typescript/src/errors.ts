@@ -76,7 +76,7 @@ export class EventsMissing extends AqueductError {
     super({
       code: "events_missing",
       message: `the key may lack events: the channel is missing events ${ranges[0]?.first} to ${ranges[0]?.last}${more}`,
-      hint: "they were given up as lost, or have left the history meanwhile",
+      hint: "they were given up as lost, or have left the history",
     });
   }
 }

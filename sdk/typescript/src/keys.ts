@@ -44,8 +44,8 @@ export async function* keyEvents<T>(
   checkType("after", after, "number");
   let from: string | number = after ? after + 1 : "all";
   const missing: EventsMissing["ranges"] = [];
-  // Where the next page begins, if that was within the history.
-  let due = Infinity;
+  // The sequence from which the next page must be whole.
+  let due = after ? after + 1 : Infinity;
   for (;;) {
     const page: Page = await readPage(send, path, key, from);
     const start = page.history_start ?? 0;

@@ -66,3 +66,16 @@ test("lost and trimmed events of a key are reported after the last page", async 
   const events = new Client(`127.0.0.1:${node.address().port}`).keyEvents("c", "k");
   await assert.rejects(sequences(events), { name: "EventsMissing", ranges });
 });
+
+test("events that were trimmed after a version are reported", async (context) => {
+  const node = createServer((_, response) => {
+    const page = { events: [], next: 6, end: 6, version: 0, history_start: 4 };
+    response.writeHead(200, { connection: "close" }).end(JSON.stringify(page));
+  });
+  await once(node.listen(0, "127.0.0.1"), "listening");
+  context.after(() => node.close());
+  const reader = new Client(`127.0.0.1:${node.address().port}`);
+  const read = (after) => sequences(reader.keyEvents("c", "k", { after }));
+  await assert.rejects(read(1), { name: "EventsMissing", ranges: [{ first: 2, last: 3 }] });
+  assert.deepEqual([await read(3), await read(0)], [[], []]);
+});

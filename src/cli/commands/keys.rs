@@ -6,7 +6,6 @@ use super::receive::say;
 use crate::args::{Common, Format, Keys, KeysGet};
 use crate::support::connect;
 use crate::support::exit::{Exit, Failure};
-use crate::types::Start;
 use crate::wire::admin::{KeyGaps, KeyQuery};
 
 /// Runs a `keys` command.
@@ -17,14 +16,10 @@ pub async fn run(common: &Common, Keys::Get(flags): &Keys) -> Result<Exit, Failu
     let mut query = KeyQuery::new(&flags.key);
     query.from = flags.from;
     query.max = *max;
-    let mut gaps = KeyGaps::default();
+    let mut gaps = KeyGaps::starting_at(flags.from);
     let (version, rest) = loop {
         let answer = admin.key_events(channel, &query).await?.value;
         let next = query.after(&answer);
-        let first = answer.page.first_retained;
-        if matches!(query.from, Start::Seq(from) if from.max(1) < first) {
-            say(format_args!("note: the events before sequence {first} are no longer retained"));
-        }
         for range in answer.page.lost.iter() {
             warn_lost(range);
         }

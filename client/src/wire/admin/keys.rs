@@ -44,7 +44,7 @@ impl KeyQuery {
 #[non_exhaustive]
 pub struct KeyPage {
     /// The events. One that cannot be read fails the request. Those in `lost` may have had any key. Events may
-    /// also be missing if `history_start` has passed the `next` of the page before.
+    /// also be missing if `history_start` has passed the sequence in the query's `from`.
     pub page: EventPage,
     /// The sequence of the key's last event before the page's `end`, or 0.
     pub version: Seq,
@@ -62,11 +62,20 @@ impl KeyPage {
 #[derive(Debug, Default)]
 pub struct KeyGaps {
     missing: SeqRanges,
-    /// Where the next page begins, if that was within the history.
+    /// The sequence from which the next page must be whole.
     due: Option<Seq>,
 }
 
 impl KeyGaps {
+    /// For a list that begins at `from`. A sequence asks for all events from there on, retained or not.
+    pub fn starting_at(from: Start) -> KeyGaps {
+        let due = match from {
+            Start::Seq(seq) if from.last_count().is_none() => Some(seq.max(1)),
+            _ => None,
+        };
+        KeyGaps { due, ..KeyGaps::default() }
+    }
+
     /// Notes what a page lacks.
     pub fn note(&mut self, page: &EventPage) {
         let start = page.history_start.unwrap_or(0);
@@ -85,7 +94,7 @@ impl KeyGaps {
             "the key may lack events: channel '{channel}' is missing events {first} to {last}{more}"
         );
         Err(Rejection::new(Code::StorageFailed, message).hint(
-            "they were given up as lost, or have left the history meanwhile; see docs/operate/damage.md",
+            "they were given up as lost, or have left the history; see docs/operate/damage.md",
         ))
     }
 }

@@ -30,7 +30,7 @@ def _events_missing(ranges: list[tuple[int, int]]) -> EventsMissing:
     error = EventsMissing(
         "events_missing",
         f"the key may lack events: the channel is missing events {first} to {last}{more}",
-        "they were given up as lost, or have left the history meanwhile",
+        "they were given up as lost, or have left the history",
     )
     error.ranges = ranges
     return error
@@ -44,8 +44,8 @@ class Pages:
         self._from = after + 1 if after else "all"
         self._is_listed = False
         self._missing: list[tuple[int, int]] = []
-        # Where the next page begins, if that was within the history.
-        self._due: int | None = None
+        # The sequence from which the next page must be whole.
+        self._due = after + 1 if after else None
 
     @property
     def has_more(self) -> bool:

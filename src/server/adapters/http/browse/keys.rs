@@ -26,7 +26,7 @@ struct KeyListing {
     listing: EventListing,
     /// The sequence of the key's last event, or 0 if it has none.
     version: u64,
-    /// Where the channel's history begins. If it has passed the `next` of the page before, the events in between
+    /// Where the channel's history begins. If it has passed the sequence in `from`, the events in between
     /// may be missing.
     history_start: u64,
 }
