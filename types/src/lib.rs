@@ -32,6 +32,7 @@ pub mod limits;
 mod member_cluster;
 mod moves;
 mod name;
+mod named_job;
 mod node_trouble;
 mod order_key;
 mod outcome;
@@ -115,6 +116,7 @@ pub mod unstable {
     pub use crate::cloud_event::json::split_cloud_event;
     pub use crate::content_hash::{ContentHash, FIRST_ACCEPTED};
     pub use crate::json_size::JsonSize;
+    pub use crate::named_job::{JOB_ATTRIBUTE, read_job};
     pub use crate::node_trouble::NodeTrouble;
     pub use crate::order_key::read_key;
     pub use crate::qos::QosEntry;

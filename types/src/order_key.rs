@@ -44,7 +44,7 @@ impl OrderKey {
 
 /// A [`Value`] that borrows its text.
 #[derive(Deserialize)]
-enum ValueRef<'a> {
+pub(super) enum ValueRef<'a> {
     Bool(bool),
     Int(i64),
     Float(f64),

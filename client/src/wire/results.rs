@@ -7,7 +7,7 @@ pub const RESULT: &str = "aqueduct.result";
 pub const FAILURE: &str = "aqueduct.failure";
 pub const PROGRESS: &str = "aqueduct.progress";
 /// The attribute that names the job, as in `mails/17`.
-pub const JOB: &str = "aqueductjob";
+pub const JOB: &str = crate::types::unstable::JOB_ATTRIBUTE;
 /// What follows a queue's name in that of its channel of results.
 pub const SUFFIX: &str = ".results";
 /// What follows the prefix of Django's queues in the name of their one channel of results.

@@ -1,4 +1,4 @@
-//! Notes of the jobs that were cancelled, by which their ids are known after their events have gone.
+//! Notes of the jobs that were cancelled or erased, by which they are known after their events have gone.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,6 +21,9 @@ crate::machine::commands! { |machine, place|
 /// Beyond these limits, the oldest notes of the proxy with the most go. Few in tests, so that they get there.
 const NOTES_PER_PROXY_MAX: usize = if cfg!(test) { 4 } else { 100_000 };
 const NOTES_MAX: usize = if cfg!(test) { 6 } else { 1_000_000 };
+
+/// How long an erased job is expected to run on at most.
+const ERASED_KEEP_MS: u64 = 7 * 24 * 3600 * 1000;
 
 /// The jobs that a request has cancelled at one proxy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +49,7 @@ pub(super) struct Note {
 }
 
 /// The notes of each proxy, oldest first. It has a name, because a seek and a restore give it another id.
+/// Those of a channel's erased jobs have no id, and stand under the name `@system`.
 pub(super) type Notes = BTreeMap<(ChannelId, Name), Arc<VecDeque<Note>>>;
 
 impl Machine {
@@ -63,16 +67,36 @@ impl Machine {
         notes.filter(|note| note.id == id && note.until > now).map(|note| note.seq).collect()
     }
 
+    pub(super) fn is_noted_as_erased(&self, channel: ChannelId, seq: Seq) -> bool {
+        let notes = self.cancelled_jobs.get(&(channel, Name::system()));
+        notes.is_some_and(|notes| notes.iter().any(|note| note.seq == seq && note.id == 0))
+    }
+
+    pub(super) fn note_erased(&mut self, channel: ChannelId, jobs: Vec<Seq>) {
+        let jobs = jobs.into_iter().map(|seq| (seq, 0));
+        self.add_notes((channel, Name::system()), jobs, ERASED_KEEP_MS);
+    }
+
     fn note_cancelled(&mut self, new: &CancelledJobs) -> Result<Reply, Rejection> {
         let proxy = self.proxy(new.proxy).ok_or_else(unknown_proxy)?;
         let owner = (proxy.channel(), proxy.name().clone());
         if let Some(channel) = self.channels.get_mut(&owner.0) {
             Arc::make_mut(channel).free_ids(new.jobs.iter().map(|(seq, _)| SeqRange::one(*seq)));
         }
+        self.add_notes(owner, new.jobs.iter().copied(), new.keep_ms);
+        Ok(Reply::Done)
+    }
+
+    fn add_notes(
+        &mut self,
+        owner: (ChannelId, Name),
+        jobs: impl Iterator<Item = (Seq, u64)>,
+        keep_ms: u64,
+    ) {
         let now = self.stamp;
-        let until = now.plus_millis(new.keep_ms);
+        let until = now.plus_millis(keep_ms);
         let own = Arc::make_mut(self.cancelled_jobs.entry(owner).or_default());
-        own.extend(new.jobs.iter().map(|&(seq, id)| Note { seq, id, until }));
+        own.extend(jobs.map(|(seq, id)| Note { seq, id, until }));
         own.drain(..own.len().saturating_sub(NOTES_PER_PROXY_MAX));
         for notes in self.cancelled_jobs.values_mut() {
             while notes.front().is_some_and(|note| note.until <= now) {
@@ -89,7 +113,6 @@ impl Machine {
             excess -= count;
         }
         self.cancelled_jobs.retain(|_, notes| !notes.is_empty());
-        Ok(Reply::Done)
     }
 
     /// The terms of the notes in the state hash.

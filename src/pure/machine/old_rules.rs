@@ -93,6 +93,8 @@ old_rules! {
     QuotasTrimChosenHistory until V19,
     /// A bridge sends its token in clear to an address without a scheme.
     BareBridgeAddressesArePlain until V19,
+    /// A worker can store the progress or the failure of a job that was erased.
+    ErasedJobsStoreResults until V19,
     /// The properties have the defaults of protocol 18, which `defaults.rs` lists.
     QosHasOldDefaults until V19,
     /// The replay of a dead letter counts as history: a new or moved proxy gets it, `last:N` counts it, a replay to all

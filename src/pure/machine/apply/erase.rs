@@ -1,14 +1,17 @@
 //! The command that erases events. An erased event keeps its sequence, its time, its type and the hash of its
 //! key, so that the history has no gap.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::step::Answer;
 use crate::leases::DELETED_TEXT;
+use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::unknown_channel;
-use crate::machine::{Channel, Machine, Reply, Settled};
+use crate::machine::{Channel, Machine, Publish, Reply, Settled, events};
+use crate::types::unstable::read_job;
 use crate::types::{
-    ChannelId, Code, Name, Outcome, QosKey, Rejection, Seq, SeqRanges, advice, limits,
+    ChannelId, Code, Name, Outcome, QosKey, Rejection, Route, Seq, SeqRanges, advice, limits,
 };
 
 crate::machine::commands! { |machine, place|
@@ -29,12 +32,62 @@ impl Channel {
     }
 }
 
+/// The refusal of an event that [`Machine::of_erased_jobs`] has found.
+pub(super) fn job_erased() -> Rejection {
+    Rejection::new(Code::BadRequest, "the job that this event belongs to was erased")
+        .hint("drop the job: nothing more is stored about it")
+}
+
 impl Machine {
+    /// The positions of the results, failures and progress of erased jobs in a publish. Such a job may still run,
+    /// and would bring its data back.
+    pub(super) fn of_erased_jobs(&self, publish: &Publish) -> Vec<u64> {
+        if !self.channel(publish.channel).is_some_and(Channel::keeps_last)
+            || self.level.follows(OldRule::ErasedJobsStoreResults)
+        {
+            return Vec::new();
+        }
+        // An event from a bridge names a job of another cluster.
+        let is_late = |event: &[u8]| {
+            read_job(event).is_some_and(|(queue, seq)| self.is_erased_job(queue, seq))
+                && Route::read(event).is_none()
+        };
+        (0..).zip(events(publish)).filter(|(_, event)| is_late(event)).map(|(i, _)| i).collect()
+    }
+
+    fn is_erased_job(&self, queue: &str, seq: Seq) -> bool {
+        let queue = Name::new(queue).ok().and_then(|name| self.channel_by_name(&name));
+        queue.is_some_and(|queue| match queue.slot(seq) {
+            Some(slot) => slot.is_erased(),
+            None => self.is_noted_as_erased(queue.id(), seq),
+        })
+    }
+
+    /// Notes the jobs that a worker may still write about, because their records can go at once.
+    fn note_erased_jobs(&mut self, id: ChannelId, sequences: &SeqRanges) {
+        let Some(channel) = self.channel(id) else { return };
+        let mut jobs: BTreeMap<ChannelId, Vec<Seq>> = BTreeMap::new();
+        for seq in sequences.iter().flat_map(|range| range.first..=range.last) {
+            if let Some(letter) = channel.dead_letter(seq) {
+                // Its failure is stored after it has become a dead letter.
+                if self.channel(letter.channel).is_some_and(|queue| !queue.retains(letter.seq)) {
+                    jobs.entry(letter.channel).or_default().push(letter.seq);
+                }
+            } else if channel.slot(seq).is_some_and(|slot| slot.waiting > 0) {
+                jobs.entry(id).or_default().push(seq);
+            }
+        }
+        jobs.into_iter().for_each(|(queue, seqs)| self.note_erased(queue, seqs));
+    }
+
     fn erase_events(&mut self, id: ChannelId, named: &SeqRanges) -> Answer {
         let channel = self.channel(id).ok_or_else(unknown_channel)?;
         let too_many = || Rejection::new(Code::BadRequest, "the command erases too many events");
         let sequences = SeqRanges::from_iter(channel.erasable(named).ok_or_else(too_many)?);
         let is_of_letters = channel.is_dead_letters();
+        if !self.level.follows(OldRule::ErasedJobsStoreResults) {
+            self.note_erased_jobs(id, &sequences);
+        }
         self.skip(id, &sequences, Outcome::Skipped, |_| true);
         let channel = Arc::make_mut(self.channels.get_mut(&id).ok_or_else(unknown_channel)?);
         if is_of_letters {

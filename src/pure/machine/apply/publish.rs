@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::erase::job_erased;
 use super::lanes::fenced;
 use super::restricted_lanes::{accept_again, added};
 use super::step::Answer;
@@ -34,6 +35,7 @@ impl Machine {
         let offset = self.time_offset();
         let backlogs = self.bridged_backlogs(publish);
         let only = self.only_proxy(publish)?;
+        let of_erased_jobs = self.of_erased_jobs(publish);
         let channel = self.channels.get_mut(&publish.channel).ok_or_else(unknown_channel)?;
         if channel.admission.best_effort && !self.is_transient {
             let message = format!(
@@ -69,7 +71,7 @@ impl Machine {
             accept(
                 lane,
                 channel,
-                (publish, only.is_some()),
+                (publish, only.is_some(), &of_erased_jobs),
                 repeated,
                 (place, supply),
                 (offset, ceiling, &self.proxies),
@@ -191,7 +193,7 @@ fn repeat(lane: &Lane, publish: &Publish, answer: &mut Published) -> u32 {
 fn accept(
     lane: &mut Lane,
     channel: &mut Channel,
-    (publish, is_restricted): (&Publish, bool),
+    (publish, is_restricted, of_erased_jobs): (&Publish, bool, &[u64]),
     repeated: u32,
     (place, supply): ((PayloadKey, Timestamp), Result<LaneQos, Rejection>),
     (offset, ceiling, proxies): (TimeOffset, Ceiling<'_>, &Proxies),
@@ -227,7 +229,15 @@ fn accept(
         || needs_checks(publish, channel, offset, place.1)
     {
         let context = (offset, ceiling, proxies);
-        return accept_once(lane, channel, (place, &supply), context, events, answer);
+        let late = of_erased_jobs.iter().find_map(|at| at.checked_sub(repeated.into()));
+        let before = events.take(late.unwrap_or(offered.into()) as usize);
+        accept_once(lane, channel, (place, &supply), context, before, answer);
+        if late.is_some() && answer.refused.is_none() {
+            // This tells the client that only this event is concerned.
+            answer.refused =
+                Some(Rejection { expected: Some(lane.next_sequence()), ..job_erased() });
+        }
+        return;
     }
     let first_seq = channel.next_seq();
     let (count, exceeded) = channel.append(place, (&supply, 0), offset, events);

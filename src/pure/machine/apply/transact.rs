@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::append::{check_ordinary, default_supply};
+use super::erase::job_erased;
 use crate::machine::rejections::{unknown_channel, unknown_proxy};
 use crate::machine::{
     Channel, EVENT_PREFIX_BYTES, Machine, Proxy, RecordedOutcome, Reply, SettlePart, Tally,
@@ -153,10 +154,13 @@ impl Machine {
         Ok(destinations)
     }
 
-    /// Refuses an event for its id or its times. The leader has compared the events with each other.
+    /// Refuses an event for its id, its times or its job. The leader has compared the events with each other.
     fn check_events(&self, transact: &Transact) -> Result<(), TransactionRefused> {
         for (i, publish) in transact.publishes.iter().enumerate() {
             let Some(channel) = self.channel(publish.channel) else { continue };
+            if !self.of_erased_jobs(publish).is_empty() {
+                return Err(TransactionRefused::of_event(i, job_erased()));
+            }
             for event in events(publish) {
                 channel
                     .check_event(&event, self.time_offset(), self.stamp)

@@ -252,7 +252,7 @@ class AqueductBackend(BaseTaskBackend):
         events = [(channel, NewEvent(record.call, **options))]
         if results:
             # With this id, a second send does not put the first record in a later one's place.
-            events.insert(0, (results, replace(record.event(), id=record.id)))
+            events.insert(0, (results, replace(record.event(channel), id=record.id)))
 
         def send() -> None:
             if may_repeat and not self.client._nodes.in_memory:

@@ -14,7 +14,7 @@ from django.conf import settings
 from .. import _json
 from .._errors import GiveUp
 from .._events import Delivery, Event, EventOptions, NewEvent
-from .._results import key_text
+from .._results import JOB, key_text
 from . import _declared
 from ._interface import base
 
@@ -25,6 +25,8 @@ BRIEF_TRACEBACK_MAX = 80
 # A full channel still takes a record that does not grow. So until its end, a record has at least
 # this size besides its call, which leaves room for the times, a worker and an error.
 RESERVED_BYTES = 600
+# What the attribute that names the task's event needs, besides the name of its channel.
+JOB_BYTES = 40
 UNIX_TIME_MAX = 253_402_300_799
 
 
@@ -122,8 +124,8 @@ class Record:
             "attributes": trace,
         }
 
-    def event(self, *, is_brief: bool = False) -> NewEvent:
-        """The record as it is stored. The brief form is for a channel that is full."""
+    def event(self, channel: str, *, is_brief: bool = False) -> NewEvent:
+        """The stored record of a task in `channel`. The brief form is for a full channel."""
         data = dict(vars(self))
         key = data.pop("key")
         if is_brief:
@@ -132,8 +134,13 @@ class Record:
             data["errors"] = [[of, text[-BRIEF_TRACEBACK_MAX:]] for of, text in self.errors[-1:]]
         if self.finished_at is None:
             used = len(_json.dumps(data | {"call": None}).encode())
-            data["reserved"] = " " * (RESERVED_BYTES - used)
-        return NewEvent(data, type="aqueduct.django.record", subject=subject(self.id), key=key)
+            for_job = 0 if self.seq else JOB_BYTES + len(channel)
+            data["reserved"] = " " * (RESERVED_BYTES + for_job - used)
+        # By it, the cluster refuses the record of a task that was erased while it ran.
+        job = {JOB: f"{channel}/{self.seq}"} if self.seq else None
+        return NewEvent(
+            data, type="aqueduct.django.record", subject=subject(self.id), key=key, attributes=job
+        )
 
     def resume(self, earlier: Record) -> None:
         """Takes over the earlier attempts. What is called depends only on the event."""

@@ -42,16 +42,17 @@ class Results:
         """Returns whether the record was stored. It does not wait for room, and never raises."""
         if self._channel is None:
             return False
+        queue = self._options.channel(record.queue)
         try:
             try:
-                self._publish(self._channel, record.event())
+                self._publish(self._channel, record.event(queue))
             except AqueductError as error:
                 is_removed = error.code == "unknown_channel"
                 if is_removed:  # the task's value needs it too
                     self._client.ensure_channel(self._channel, qos=self._options.results_qos())
                 elif isinstance(error, OutcomeUnknown) or not (record.returned or record.errors):
                     raise
-                self._publish(self._channel, record.event(is_brief=not is_removed))
+                self._publish(self._channel, record.event(queue, is_brief=not is_removed))
         except AqueductError as error:  # it must not cost an attempt or hide the task's error
             message = (
                 f"the status of a task could not be stored in {self._channel!r} ({error.code})"
