@@ -144,7 +144,8 @@ impl Erased {
             self.filter_errors.count, error.seq, error.message
         );
         Err(Rejection::new(Code::BadRequest, message).hint(
-            "repeat it with a filter that holds or not for each event; a comparison with a text, such as data.customer = '17', never fails",
+            "look at that event, and if it is meant, erase it by its key or with a filter on its id. Malformed JSON has no \
+             fields, so search its text, as in data LIKE '%c-17%'. Compare a field whose type varies with a text",
         ))
     }
 
