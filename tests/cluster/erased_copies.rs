@@ -199,3 +199,120 @@ async fn an_erasure_of_many_jobs_with_results_goes_on_over_several_commands() {
     erase(&cluster, "q --key ann", json!({"erased": COUNT + 1, "results": 1})).await;
     assert_eq!(left(&cluster, "q").await, [2]);
 }
+
+/// Whether the cluster takes the progress of a job, on a lane.
+async fn takes_progress(cluster: &Cluster, job: &str) -> bool {
+    let line =
+        format!("pub q.results x --type aqueduct.progress --subject p --field aqueductjob={job}");
+    let output = cluster.run(&words(&line)).await;
+    let said = both(&output);
+    assert!(output.status.success() || said.contains("was erased"), "{said}");
+    output.status.success()
+}
+
+#[tokio::test]
+async fn only_an_erased_job_can_store_no_progress_even_if_it_has_left_the_history() {
+    for has_history in [true, false] {
+        let cluster = queue().await;
+        if !has_history {
+            run(&cluster, "qos set q history_events=0 --yes").await;
+        }
+        run(&cluster, "pub q x --key cy").await;
+        run(&cluster, "jobs give-up q workers 3").await;
+        assert!(takes_progress(&cluster, "q/1").await);
+        erase(&cluster, "q --key ann", json!({"erased": 1})).await;
+        assert!(!takes_progress(&cluster, "q/1").await);
+        assert!(takes_progress(&cluster, "q/2").await);
+        assert!(takes_progress(&cluster, "q/3").await);
+    }
+}
+
+#[tokio::test]
+async fn a_job_that_runs_during_its_erasure_leaves_no_progress_and_no_failure() {
+    static IS_ERASED: tokio::sync::Notify = tokio::sync::Notify::const_new();
+    async fn handle(job: Job) -> Result<String, JobError> {
+        job.progress(&"before");
+        IS_ERASED.notified().await;
+        job.progress(&"after");
+        Err(JobError::give_up("no mailbox"))
+    }
+    let cluster = cluster(1, &[]).await;
+    let client = Client::connect(Options::new(cluster.local.servers())).await.unwrap();
+    let options = QueueOptions::default().keep_results(Duration::from_secs(3600));
+    let queue = client.queue(Name::new("q").unwrap(), options);
+    queue.ensure().await.unwrap();
+    run(&cluster, "pub q x --key ann").await;
+    let work = queue.worker().until_empty().run_handlers(Handlers::new().otherwise(handle));
+    let erasure = async {
+        run(&cluster, "sub q.results --from all --max 1").await;
+        erase(&cluster, "q --key ann", json!({"erased": 1, "results": 1})).await;
+        IS_ERASED.notify_one();
+    };
+    let (worked, ()) = tokio::join!(tokio::time::timeout(SOON, work), erasure);
+    worked.unwrap().unwrap();
+    assert_eq!(left(&cluster, "q.results").await, [0; 0]);
+}
+
+#[tokio::test]
+async fn results_are_found_in_the_channel_of_another_queue() {
+    let cluster = queue().await;
+    run(&cluster, "channel create x").await;
+    run(&cluster, "channel create x.results --qos keep_last=true").await;
+    let results = ["q/1", "x/1"].map(|job| with_key(stored("result", "a", job), "ann"));
+    publish(&cluster, "x.results", results).await;
+    erase(&cluster, "q --key ann", json!({"erased": 1, "results": 1})).await;
+    assert_eq!(left(&cluster, "x.results").await, [2]);
+}
+
+#[tokio::test]
+async fn a_copy_of_unknown_origin_goes_only_with_its_original() {
+    let cluster = queue().await;
+    run(&cluster, "channel create failed").await;
+    run(&cluster, "proxy create failed review").await;
+    run(&cluster, "channel create other").await;
+    for (channel, seq) in [("other", 1), ("q", 3)] {
+        run(&cluster, &format!("proxy create {channel} mail --qos dead_letter_channel=failed"))
+            .await;
+        run(&cluster, &format!("pub {channel} x --key ann")).await;
+        run(&cluster, &format!("jobs give-up {channel} mail {seq}")).await;
+    }
+    run(&cluster, "jobs give-up failed review 1").await;
+    run(&cluster, "jobs give-up failed review 2").await;
+    // The origins go with the channel, and its dead letters stay.
+    run(&cluster, "channel rm failed --yes").await;
+    run(&cluster, "channel create failed").await;
+    let answer = erase(&cluster, "q --key ann", json!({"forwarded": 1})).await;
+    assert!(answer["not_reached"].to_string().contains("of unknown origin"), "{answer}");
+    assert_eq!(left(&cluster, "failed.dead").await, [1]);
+}
+
+#[tokio::test]
+async fn the_hint_for_malformed_json_names_a_filter_that_works() {
+    let cluster = cluster(1, &[]).await;
+    let bodies = [r#"{"customer": "c-17"}"#, r#"{"customer": "c-17", "total": NaN}"#];
+    for body in bodies {
+        assert!(cluster.run(&["pub", "default", body]).await.status.success());
+    }
+    let line = words("events erase default --filter \"data.customer = 'c-17'\" --yes");
+    let said = both(&cluster.run(&line).await);
+    assert!(said.contains("data LIKE '%c-17%'") && !said.contains("data.customer ="), "{said}");
+    erase(&cluster, "default --filter \"data LIKE '%c-17%'\"", json!({"erased": 1})).await;
+}
+
+#[tokio::test]
+async fn the_dead_letters_and_results_of_a_removed_channel_are_erased() {
+    let cluster = queue().await;
+    run(&cluster, "jobs give-up q workers 1").await;
+    run(&cluster, "jobs give-up q workers 2").await;
+    let results = [stored("failure", "a", "q/1"), stored("failure", "b", "q/2")];
+    publish(&cluster, "q.results", results).await;
+    run(&cluster, "channel rm q --yes").await;
+    let expected = json!({"erased": 0, "dead_letters": 1, "results": 1});
+    erase(&cluster, "q --key ann", expected.clone()).await;
+    assert_eq!(left(&cluster, "q.dead").await, [2]);
+    assert_eq!(left(&cluster, "q.results").await, [2]);
+    erase(&cluster, "q --filter \"id = 'b'\"", expected).await;
+
+    let mistyped = cluster.run(&words("events erase qq --key ann --yes")).await;
+    assert!(!mistyped.status.success() && both(&mistyped).contains("'qq'"), "{}", both(&mistyped));
+}

@@ -69,6 +69,8 @@ pub(super) struct Findings {
     pub unseen_names: Option<Vec<String>>,
     /// The oldest job with a result that only the job itself could show to be meant.
     pub oldest_unlinked: Option<Seq>,
+    /// Whether a selected event stays, because it may be another channel's.
+    pub has_doubtful: bool,
 }
 
 /// Judges the events of one step.
@@ -79,6 +81,8 @@ pub(super) struct Judge<'a> {
     pub queue: &'a Name,
     pub origin: &'a Origin,
     pub place: &'a Place,
+    /// The events that are meant only if they share their payload with one that was found.
+    pub of_unknown_origin: &'a BTreeSet<Seq>,
 }
 
 impl Judge<'_> {
@@ -98,6 +102,13 @@ impl Judge<'_> {
                 Pass::Copies => self.links.payloads.contains(payload),
                 Pass::Results | Pass::Records => self.is_of_job(pass, &event.event, &mut found),
             };
+            if is_meant
+                && self.of_unknown_origin.contains(&event.seq)
+                && !self.links.payloads.contains(payload)
+            {
+                found.has_doubtful = true;
+                continue;
+            }
             if is_meant {
                 found.events.insert(event.seq);
             }

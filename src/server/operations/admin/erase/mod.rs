@@ -14,6 +14,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use aqueduct_client::unstable::results;
+
 use self::judge::{Judge, Pass, Selection};
 use self::places::{Place, Reach, Role};
 pub(super) use self::work::PausedErasures;
@@ -24,7 +26,8 @@ use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use super::scan::off_runtime;
 use crate::core::access::Principal;
-use crate::core::machine::{Channel, Command, Reply};
+use crate::core::filter::Origin;
+use crate::core::machine::{Channel, Command, Machine, Reply};
 use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{Erased, Erasure, ErasureCursor};
 
@@ -58,9 +61,18 @@ impl AdminContext {
         let mut result = Erased::default();
         result.dry_run = dry_run;
         let work = self.replica().read(|machine| {
-            let found = find_channel(machine, &name)?;
-            let (channel, sequences) = (found.id(), SeqRanges::new());
-            machine.check_protection(&Command::EraseEvents { channel, sequences, is_by_key })?;
+            // The dead letters and the results of a channel outlast its removal.
+            let own = machine.channel_by_name(&name);
+            let first = own.or_else(|| machine.channel_by_name(&name.dead_letter()));
+            if let Some(first) = first {
+                let (channel, sequences) = (first.id(), SeqRanges::new());
+                machine.check_protection(&Command::EraseEvents {
+                    channel,
+                    sequences,
+                    is_by_key,
+                })?;
+            }
+            let channel = own.map_or(ChannelId::SYSTEM, Channel::id);
             if cursor.is_some_and(|cursor| work::is_of_other_channel(cursor, channel)) {
                 let message = format!("channel '{name}' was replaced during the erasure");
                 return Err(
@@ -73,20 +85,33 @@ impl AdminContext {
             let paused = cursor.and_then(|cursor| self.paused_erasures().resume(cursor, request));
             result.has_begun_again = cursor.is_some() && paused.is_none();
             Ok(paused.unwrap_or_else(|| {
-                Work::new(
-                    (channel, request),
-                    Reach::of(machine, found, caller, is_by_key),
-                    is_by_key,
-                )
+                let reach = Reach::of(machine, &name, caller, is_by_key);
+                let mut work = Work::new((channel, request), reach, is_by_key);
+                let results = results::channel_of(&name);
+                work.is_unknown = first.is_none()
+                    && results.is_none_or(|results| machine.channel_by_name(&results).is_none());
+                work
             }))
         })?;
         let records_max = self.records_in_memory().max(self.replica().records_max());
         let selection = Arc::new(selection);
-        let request = Request { admin: self.clone(), name, selection, records_max, work, result };
+        let (admin, caller) = (self.clone(), caller.clone());
+        let request = Request { admin, caller, name, selection, records_max, work, result };
         // In a task of its own, so that delivery is told even if the caller disconnects.
         tokio::spawn(request.run()).await.unwrap_or_else(|_| {
             Err(Rejection::new(Code::TenureLost, "the node stopped during the erasure"))
         })
+    }
+
+    /// The origin of a channel's events, and its first retained one. A removed channel has none.
+    fn origin_and_first(&self, machine: &Machine, name: &Name) -> (Origin, Seq) {
+        if let Some(own) = machine.channel_by_name(name) {
+            return (self.origin(own), own.first_retained());
+        }
+        let letters = machine.channel_by_name(&name.dead_letter());
+        let letter = letters.and_then(|letters| letters.dead_letters_from(0).next());
+        let id = letter.map_or(ChannelId::SYSTEM, |(_, letter)| letter.channel);
+        (Origin::new(self.cluster(), name, id), Seq::MAX)
     }
 
     /// The events that one command can erase. It needs all its pages in memory at once, and a search finds events of
@@ -161,6 +186,7 @@ impl AdminContext {
 /// One request of an erasure.
 struct Request {
     admin: AdminContext,
+    caller: Principal,
     name: Name,
     selection: Arc<Selection>,
     /// The records that were in memory, or that may be, when it began.
@@ -186,7 +212,10 @@ impl Request {
                 Err(why) => return Err(why),
             }
         }
-        let Request { admin, work, mut result, .. } = self;
+        let Request { admin, name, work, mut result, .. } = self;
+        if work.is_unknown && work.steps.is_empty() {
+            admin.replica().read(|machine| find_channel(machine, &name).map(|_| ()))?;
+        }
         result.not_reached = work.reach.not_reached.clone();
         if !work.steps.is_empty() {
             result.next = Some(admin.paused_erasures().pause(work, admin.options().incarnation));
@@ -205,6 +234,7 @@ impl Request {
             }
             Step::Release => self.work.release(),
             Step::EraseHeld => self.work.erase_held(),
+            Step::Recheck => self.recheck(),
             Step::Unlink => self.work.links = Arc::default(),
             Step::Erase(role, channel, events) => self.erase(role, channel, events).await?,
             Step::Texts(place) => self.delete_texts(&place).await?,
@@ -239,6 +269,14 @@ impl Request {
         Ok(())
     }
 
+    fn recheck(&mut self) {
+        let is_by_key = self.is_by_key();
+        let (reach, caller) = (&mut self.work.reach, &self.caller);
+        self.admin.replica().read(|machine| reach.add_new_results(machine, caller, is_by_key));
+        let searches = self.work.linked_searches();
+        self.work.do_next(searches);
+    }
+
     fn begin_search(&mut self, place: Place, pass: Pass) {
         let found = self.admin.replica().read(|machine| {
             machine.channel_by_name(&place.name).map(|channel| (channel.id(), channel.next_seq()))
@@ -256,16 +294,23 @@ impl Request {
         range: Range<Seq>,
     ) -> Result<(), Rejection> {
         let (admin, role, end) = (&self.admin, place.role, range.end);
-        let (origin, first_job) = admin.replica().read(|machine| {
-            find_channel(machine, &self.name).map(|own| (admin.origin(own), own.first_retained()))
-        })?;
+        let (origin, first_job) =
+            admin.replica().read(|machine| admin.origin_and_first(machine, &self.name));
         let sought = (&*self.selection, &self.work.reach);
         let page = admin.read_erasable(sought, (role, pass), channel, range).await?;
         let (selection, links) = (self.selection.clone(), self.work.links.clone());
         let (queue, judged, events) = (self.name.clone(), place.clone(), page.events);
+        let of_unknown_origin = page.of_unknown_origin;
         let found = off_runtime(move || {
             let (selection, links) = (&*selection, &*links);
-            let judge = Judge { selection, links, queue: &queue, origin: &origin, place: &judged };
+            let judge = Judge {
+                selection,
+                links,
+                queue: &queue,
+                origin: &origin,
+                place: &judged,
+                of_unknown_origin: &of_unknown_origin,
+            };
             judge.judge(pass, &events)
         })
         .await?;
@@ -291,6 +336,13 @@ impl Request {
                 place.name
             ));
         }
+        if found.has_doubtful {
+            self.work.reach.leave(format!(
+                "the matching events of unknown origin in channel '{}', which may be another channel's",
+                place.name
+            ));
+        }
+        self.work.is_unknown &= found.events.is_empty() && !found.has_doubtful;
         let rest = Step::Read(place, pass, channel, page.next..end);
         self.work.do_next((page.next < end).then_some(rest));
         match pass {

@@ -42,7 +42,7 @@ pub(super) struct Reach {
 
 impl Reach {
     /// Decides what becomes of each kind of data that commands store. A new kind does not compile without that.
-    pub fn of(machine: &Machine, channel: &Channel, caller: &Principal, is_by_key: bool) -> Reach {
+    pub fn of(machine: &Machine, channel: &Name, caller: &Principal, is_by_key: bool) -> Reach {
         let mut survey = Survey { machine, caller, is_by_key, reach: Reach::default() };
         survey.reach.not_reached.push("backups that were made before".into());
         for (url, _) in machine.archives() {
@@ -53,7 +53,9 @@ impl Reach {
             match kind {
                 UserData::Events => survey.add(channel, Role::Own),
                 UserData::Copies => survey.add_forwarded(),
-                UserData::Template => survey.reach.has_schedules = true,
+                UserData::Template => {
+                    survey.reach.has_schedules = machine.channel_by_name(channel).is_some();
+                }
                 UserData::FailureTexts => survey.reach.has_texts = true,
                 // They go with their events or at their time, and keep ids and versions true until then.
                 UserData::Hashes => {}
@@ -64,6 +66,13 @@ impl Reach {
         // To the machine, a result is an event like any other.
         survey.add_results();
         survey.reach
+    }
+
+    /// Adds the channels that have got their first results since the survey.
+    pub fn add_new_results(&mut self, machine: &Machine, caller: &Principal, is_by_key: bool) {
+        let mut survey = Survey { machine, caller, is_by_key, reach: std::mem::take(self) };
+        survey.add_results();
+        *self = survey.reach;
     }
 
     /// The places with this role.
@@ -94,15 +103,15 @@ struct Survey<'a> {
 
 impl Survey<'_> {
     /// Adds a channel with its dead letters, and lists the ways by which its events leave the cluster.
-    fn add(&mut self, channel: &Channel, role: Role) {
-        let name = channel.name();
+    fn add(&mut self, name: &Name, role: Role) {
         let of_letters = if role == Role::Own { Role::Letters } else { role };
         self.reach.places.extend([
             Place { name: name.clone(), base: name.clone(), role },
             Place { name: name.dead_letter(), base: name.clone(), role: of_letters },
         ]);
         let machine = self.machine;
-        for channel in [Some(channel), machine.channel_by_name(&name.dead_letter())] {
+        for channel in [machine.channel_by_name(name), machine.channel_by_name(&name.dead_letter())]
+        {
             channel.into_iter().for_each(|channel| self.list_exits(channel, role));
         }
     }
@@ -120,7 +129,7 @@ impl Survey<'_> {
         } else if let Err(refusal) = self.machine.check_protection(&command) {
             refusal.message
         } else {
-            return self.add(channel, role);
+            return self.add(name, role);
         };
         let channel = named("channel", name, self.caller.meets(Need::View(name)));
         self.reach.leave(format!("{channel}, which {what}: {why}"));
@@ -138,12 +147,12 @@ impl Survey<'_> {
         let mut index = 0;
         while let Some(place) = self.reach.places.get(index).cloned() {
             index += 1;
-            let Some(source) = machine.channel_by_name(&place.name) else { continue };
+            let source = machine.channel_by_name(&place.name);
             let known = earlier.iter().filter(|(origin, _)| **origin == place.name);
             let mut targets = Vec::from_iter(known.map(|(_, target)| (*target).clone()));
-            for proxy in machine.proxies(source.id()) {
+            for proxy in source.into_iter().flat_map(|source| machine.proxies(source.id())) {
                 targets.extend(proxy.qos().dead_letter_channel().cloned());
-                let tasks = machine.move_tasks_of(source.id(), proxy.name()).into_iter();
+                let tasks = machine.move_tasks_of(proxy.channel(), proxy.name()).into_iter();
                 targets.extend(tasks.filter_map(|task| Some(task.spec.destination?.channel)));
             }
             for target in targets.iter().filter_map(|name| machine.channel_by_name(name)) {
@@ -156,7 +165,7 @@ impl Survey<'_> {
         let machine = self.machine;
         let queues = Vec::from_iter(self.reach.queues().cloned());
         for channel in machine.channels() {
-            if queues.iter().any(|queue| may_have_results_of(machine, channel, queue)) {
+            if queues.iter().any(|queue| may_have_results_of(channel, queue)) {
                 self.add_other(channel, Role::Results, "may have the results of the jobs");
             }
         }
@@ -191,16 +200,14 @@ impl Survey<'_> {
     }
 }
 
-/// A worker can be given any channel for its results. One that is named after another queue is taken for that
-/// queue's alone, because an erasure would otherwise read all results in the cluster.
-fn may_have_results_of(machine: &Machine, channel: &Channel, queue: &Name) -> bool {
-    let name = channel.name().as_str();
-    if let Some(prefix) = name.strip_suffix(results::DJANGO_SUFFIX) {
-        return queue.as_str().strip_prefix(prefix).is_some_and(|rest| rest.starts_with('.'));
-    }
-    let owner = name.strip_suffix(results::SUFFIX).and_then(|owner| Name::new(owner).ok());
-    if let Some(owner) = owner.filter(|owner| machine.channel_by_name(owner).is_some()) {
-        return owner == *queue;
+/// A worker can be given any channel for its results, also one that is named after another queue.
+fn may_have_results_of(channel: &Channel, queue: &Name) -> bool {
+    let (name, queue) = (channel.name().as_str(), queue.as_str());
+    let in_django = name.strip_suffix(results::DJANGO_SUFFIX).and_then(|of| queue.strip_prefix(of));
+    if name.strip_suffix(results::SUFFIX) == Some(queue)
+        || in_django.is_some_and(|rest| rest.starts_with('.'))
+    {
+        return true;
     }
     let kinds = [results::RESULT, results::FAILURE, results::PROGRESS];
     channel.keeps_last()

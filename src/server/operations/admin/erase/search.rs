@@ -1,6 +1,6 @@
 //! Reads the next events of a channel that an erasure searches, and the events of its schedules.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -21,6 +21,8 @@ use crate::wire::admin::{RetainedEvent, UnreadableEvent};
 pub(super) struct Page {
     pub events: Vec<(RetainedEvent, PayloadKey)>,
     pub unreadable: Vec<UnreadableEvent>,
+    /// Those of the events that may be copies from any channel.
+    pub of_unknown_origin: BTreeSet<Seq>,
     /// Where the search goes on.
     pub next: Seq,
 }
@@ -48,13 +50,19 @@ impl AdminContext {
             return self.read_with_key(id, key, range).await;
         }
         let is_of_copies = role == Role::Forwarded && pass == Pass::Selected;
+        let mut of_unknown_origin = BTreeSet::new();
         let found = self.replica().read(|machine| {
             let channel = machine.channel(id)?;
             let page = Candidates::new(machine, channel, self.origin(channel), None, range.clone());
             let last = page.passed_from(range.start).last;
             let slots = channel.slots_from(range.start).take_while(|(seq, _)| *seq <= last);
-            let slots = slots
-                .filter(|(seq, _)| !is_of_copies || may_be_copy(machine, reach, channel, *seq));
+            let slots = slots.filter(|(seq, _)| {
+                !is_of_copies
+                    || is_copy(machine, reach, channel, *seq).unwrap_or_else(|| {
+                        of_unknown_origin.insert(*seq);
+                        true
+                    })
+            });
             Some((page, BTreeMap::from_iter(slots.map(|(seq, slot)| (seq, slot.key())))))
         });
         let Some((candidates, payloads)) = found else {
@@ -63,7 +71,7 @@ impl AdminContext {
         let read = self.scan(candidates, Criteria::default()).await?;
         let with_payload = |event: RetainedEvent| payloads.get(&event.seq).map(|key| (event, *key));
         let events = read.events.into_iter().filter_map(with_payload).collect();
-        Ok(Page { events, unreadable: read.unreadable, next: read.next })
+        Ok(Page { events, unreadable: read.unreadable, of_unknown_origin, next: read.next })
     }
 
     async fn read_with_key(
@@ -84,7 +92,7 @@ impl AdminContext {
             });
             listed.collect()
         });
-        Ok(Page { events, unreadable, next: found.next })
+        Ok(Page { events, unreadable, next: found.next, ..Page::default() })
     }
 
     /// Judges the event that each schedule of a channel would publish.
@@ -140,14 +148,17 @@ impl AdminContext {
     }
 }
 
-/// False for an event that is known to have been published in this channel, or to come from one that the erasure is
-/// not about. The same key may mean somebody else there.
-fn may_be_copy(machine: &Machine, reach: &Reach, channel: &Channel, seq: Seq) -> bool {
-    let letter = channel.dead_letter(seq);
-    let failed = letter.and_then(|letter| Some((machine.channel(letter.channel)?, letter.seq)));
-    let (channel, seq) = failed.unwrap_or((channel, seq));
+/// Whether an event has come from a channel that the erasure is about. In any other, the same key may mean somebody
+/// else. `None` if that is not recorded.
+fn is_copy(machine: &Machine, reach: &Reach, channel: &Channel, seq: Seq) -> Option<bool> {
+    let (channel, seq) = match channel.dead_letter(seq) {
+        Some(letter) => (machine.channel(letter.channel)?, letter.seq),
+        None => (channel, seq),
+    };
     let first = channel.first_seq_of_replay(seq).unwrap_or(seq);
-    let origin = channel.provenance(first).and_then(|past| past.failed_in.as_ref());
-    channel.slot(first).is_none_or(|slot| slot.mark.again)
-        && origin.is_none_or(|origin| reach.queues().any(|queue| *queue == origin.channel))
+    if channel.slot(first).is_some_and(|slot| !slot.mark.again) {
+        return Some(false);
+    }
+    let origin = channel.provenance(first)?.failed_in.as_ref()?;
+    Some(reach.queues().any(|queue| *queue == origin.channel))
 }

@@ -40,6 +40,8 @@ pub(super) enum Step {
     Release,
     /// Erases the held events.
     EraseHeld,
+    /// Erases what their jobs have stored until then. The machine refuses what comes later.
+    Recheck,
     /// Forgets their links.
     Unlink,
     Erase(Role, ChannelId, SeqRanges),
@@ -61,6 +63,8 @@ pub(super) struct Work {
     pub counted: BTreeMap<ChannelId, SeqRanges>,
     /// Whether a linked event may be unreadable. The held events then stay, so that a repeat can find it.
     pub keeps_held: bool,
+    /// Whether nothing has shown yet that there ever was a channel with this name.
+    pub is_unknown: bool,
     held: Vec<Step>,
     held_count: u64,
     is_by_key: bool,
@@ -83,6 +87,7 @@ impl Work {
             searched: BTreeMap::new(),
             counted: BTreeMap::new(),
             keeps_held: false,
+            is_unknown: false,
             held: Vec::new(),
             held_count: 0,
             is_by_key,
@@ -117,15 +122,18 @@ impl Work {
         let count = events.count();
         let erase = (count > 0).then_some(Step::Erase(role, channel, events));
         self.has_found |= count > 0;
-        if self.linked_searches().is_empty() {
-            return self.do_next(erase);
-        }
-        self.held.extend(erase);
-        self.held_count += count;
+        let at_once = if self.linked_searches().is_empty() {
+            erase
+        } else {
+            self.held.extend(erase);
+            self.held_count += count;
+            None
+        };
         Arc::make_mut(&mut self.links).add(links);
         if self.held_count.max(self.links.count() as u64) >= HELD_MAX {
             self.do_next([Step::Release]);
         }
+        self.do_next(at_once);
     }
 
     pub fn release(&mut self) {
@@ -135,10 +143,7 @@ impl Work {
         }
         self.searched.retain(|(_, pass), _| matches!(pass, Pass::Selected | Pass::Tasks));
         let mut steps = self.linked_searches();
-        steps.push(Step::EraseHeld);
-        // Until then, a held job could still run and store a result.
-        steps.extend(self.linked_searches());
-        steps.push(Step::Unlink);
+        steps.extend([Step::EraseHeld, Step::Recheck, Step::Unlink]);
         self.do_next(steps);
     }
 
@@ -150,7 +155,7 @@ impl Work {
         }
     }
 
-    fn linked_searches(&self) -> Vec<Step> {
+    pub fn linked_searches(&self) -> Vec<Step> {
         let copies = self.reach.with(Role::Forwarded).filter(|_| !self.is_by_key);
         let passes = copies
             .map(|place| (place, Pass::Copies))
