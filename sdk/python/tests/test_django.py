@@ -759,3 +759,17 @@ def test_a_removed_channel_of_results_is_created_again(nodes: None, cluster: Clu
 
     signals.task_finished.connect(remove)
     assert [finished(result).return_value for result in (first, second)] == seen == [1, 2]
+
+
+@tasks.task
+def erase_itself() -> None:
+    seen.append(backend.client.erase(channel_of(), filter="EXISTS data.args").erased)
+    raise GiveUp("ada has no mailbox")
+
+
+def test_a_task_that_is_erased_while_it_runs_leaves_no_record(nodes: None) -> None:
+    result = erase_itself.enqueue()
+    work()
+    assert seen == [1]
+    for subject in (result.id, f"{result.id}.record"):
+        assert backend.client.last(channel_of("_results"), subject) is None

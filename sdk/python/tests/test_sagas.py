@@ -134,6 +134,21 @@ def test_a_key_is_erased_with_its_dead_letters_and_results(either: Client) -> No
         either.erase(orders)
 
 
+def test_a_job_stores_nothing_after_its_erasure(either: Client) -> None:
+    orders = indexed(either)
+    queue = either.queue(orders, keep_results="1h")
+    id = queue.enqueue("ada", key="ada").id
+
+    def handle(job: Delivery) -> None:
+        assert either.erase(orders, key="ada").erased == 1
+        job.progress("ada")
+        raise GiveUp("ada has no mailbox")
+
+    queue.work(handle, until_empty=True)
+    assert either.last(f"{orders}.results", id) is None
+    assert either.last(f"{orders}.results", f"{id}.progress") is None
+
+
 def test_an_erasure_by_filter_fails_for_what_it_may_have_left(cluster: Cluster) -> None:
     async def erase() -> None:
         async with AsyncClient(cluster.urls, **cluster.access) as client:

@@ -211,8 +211,17 @@ export class MemoryNodes extends Nodes {
   #channelsOf(publish: Addressed[]): MemoryChannel[] {
     if (publish.length > EVENTS_MAX) refuse(400, "bad_request", `a request takes at most ${EVENTS_MAX} events`);
     const channels = publish.map(({ channel }) => this.channel(channel));
-    publish.forEach(({ event }) => checkEvent(event));
+    for (const [index, { event }] of publish.entries()) {
+      checkEvent(event);
+      if (channels[index].qos.keep_last && this.#isOfErasedJob(event))
+        refuse(400, "bad_request", "the job that this event belongs to was erased");
+    }
     return channels;
+  }
+
+  #isOfErasedJob({ type, aqueductjob }: Sent): boolean {
+    const [queue, seq] = String(aqueductjob).split("/");
+    return type.startsWith("aqueduct.") && this.#channels.get(queue)?.events[Number(seq) - 1]?.isErased === true;
   }
 
   /** A conflict of ids refuses only its own event. */

@@ -105,6 +105,21 @@ for (const [where, connect] of Object.entries(CLIENTS)) {
     assert.deepEqual(counts(await client.erase(orders, { key: "ada" })), [false, 0, 0, 0]);
     await assert.rejects(client.erase(orders, {}), TypeError);
   });
+
+  test(`a job stores nothing after its erasure, ${where}`, async () => {
+    const client = await connect();
+    const orders = await indexed(client);
+    const queue = client.queue(orders, { keepResults: "1h" });
+    await queue.enqueue("ada", { key: "ada" });
+    const handle = async (job) => {
+      await client.erase(orders, { key: "ada" });
+      job.progress("ada");
+      throw new GiveUp("ada has no mailbox");
+    };
+    await queue.work(handle, { untilEmpty: true });
+    const { erased, results } = await client.erase(orders, { key: "ada", dryRun: true });
+    assert.deepEqual([erased, results], [0, 0]);
+  });
 }
 
 test("a commit whose answer is lost does not conflict with itself", async (context) => {

@@ -14,6 +14,7 @@ from ._events import EVENTS_MAX
 from ._memory_channel import Channel, Proxy, Stored, check_repeat
 from ._memory_qos import DEFAULTS, PROXY_DEFAULTS, effective, lacking, parse, refusal
 from ._nodes import Cause, Failure
+from ._results import JOB
 
 # A job that has run so many times more than `max_deliveries` would keep a test from ending.
 RUNS_MAX = 100
@@ -217,6 +218,8 @@ class Memory:
             for of in events:
                 channel = self.channel(of["channel"])
                 stored = Stored(of["event"], now, self._skipped)
+                if channel.qos["keep_last"]:
+                    self._check_job(stored)
                 if is_atomic and channel.qos["dedup_window"]:
                     own = earlier.setdefault((channel, stored.id), stored)
                     check_repeat(stored, channel.original(stored) or own)
@@ -225,6 +228,14 @@ class Memory:
             failure.event_at = len(checked)
             raise
         return checked
+
+    def _check_job(self, stored: Stored) -> None:
+        """Refuses what a worker stores about an erased job."""
+        name, _, seq = str(stored.attributes.get(JOB)).rpartition("/")
+        if stored.attributes["type"].startswith("aqueduct.") and seq.isdecimal():
+            jobs = self._channels[name].events if name in self._channels else []
+            if 0 < int(seq) <= len(jobs) and jobs[int(seq) - 1].is_erased:
+                raise refusal(400, "bad_request", "the job that this event belongs to was erased")
 
     def _publish(self, name: str, events: list[Any]) -> Any:
         """A conflict of ids refuses only its own event."""
