@@ -16,6 +16,7 @@ use futures::future::join_all;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpSocket;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::http::client::Http;
@@ -277,4 +278,33 @@ async fn many_large_frames_take_no_more_memory_than_the_node_has() {
     }
     node.http.get("/v1/channels/default").await.json(200);
     node.check("unfinished frames");
+}
+
+#[tokio::test]
+async fn answers_that_nobody_reads_take_no_more_memory_than_the_node_has() {
+    let node = Node::start().await;
+    // JSON takes six bytes for each of these, so that an answer is more than the kernel buffers.
+    let text = node.http.header("content-type", "text/plain");
+    text.send("POST", EVENTS, "\u{1}".repeat(EVENT_BYTES_MAX - 200)).await.json(200);
+    let mut streams = Vec::new();
+    for accept in ["application/json", "text/event-stream"] {
+        let head = format!(
+            "GET {EVENTS}?from=all HTTP/1.1\r\nhost: localhost\r\naccept: {accept}\r\n\r\n"
+        );
+        for _ in 0..48 {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.set_recv_buffer_size(4096).unwrap();
+            let addr = node.cluster.local.nodes[0].ready.http_addr.parse().unwrap();
+            let mut stream = socket.connect(addr).await.unwrap();
+            stream.write_all(head.as_bytes()).await.unwrap();
+            timeout(SOON, stream.read_u8()).await.unwrap().unwrap();
+            streams.push(stream);
+        }
+        node.check(accept);
+    }
+    node.http.get("/v1/channels/default").await.json(200);
+    drop(streams);
+    let listing =
+        node.served(Way::Http("GET", EVENTS, "text/plain"), Bytes::new(), "identity").await;
+    assert!(listing.starts_with("200 "), "{listing:.500}");
 }

@@ -352,9 +352,8 @@ pub const ADMIN_PAGE_BYTES: usize = 1 << 20;
 /// The largest paged answer; a larger one is refused. It exceeds the status of a cluster with the
 /// most channels and proxies and the longest names.
 pub const ADMIN_PAGED_BYTES_MAX: u64 = 16 << 30;
-/// Unanswered requests per admin connection that are remembered as accepting pages. Beyond it the
-/// oldest is answered in one message.
-pub const ADMIN_PAGED_REQUESTS_MAX: usize = 1024;
+/// An admin or HTTP connection is closed when its client has taken nothing of an answer for this long.
+pub const ANSWER_STALL_MS: u64 = 60_000;
 /// The longest deadline of an admin request. A longer one is reduced to this.
 pub const ADMIN_DEADLINE_MS_MAX: u64 = 24 * 3600 * 1000;
 /// The size of the pieces in which a backup's files are transferred.

@@ -40,6 +40,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.room = Some(room.enter());
     }
 
+    /// That room, if there is one.
+    #[doc(hidden)]
+    pub fn room(&self) -> Option<&Room> {
+        self.room.as_ref().map(Taken::room)
+    }
+
     /// Whether a large frame takes a part of that room.
     #[doc(hidden)]
     pub fn has_room_taken(&self) -> bool {

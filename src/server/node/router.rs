@@ -193,7 +193,8 @@ impl Services {
     }
 
     async fn serve_session<S: ByteStream + Sync>(&self, connection: Connection<S>, client: Client) {
-        let formed = self.admin_context.check_formed();
+        let (formed, room) =
+            (self.admin_context.check_formed(), client.principal.share_of(&self.room));
         let registration = match formed.and_then(|()| self.register(client, Kind::Data)) {
             Ok(registration) => registration,
             Err(rejection) => return connection.refuse(rejection).await,
@@ -203,7 +204,7 @@ impl Services {
         let Connection { hello, mut reader, writer, from, adapter, .. } = connection;
         // The events of this node's HTTP port have their room already.
         if ![http::NAME, sqs::NAME].contains(&adapter) {
-            reader.keep_to(&self.room);
+            reader.keep_to(&room);
         }
         let client = hello.name.clone();
         let caller = Some(session::Caller { registration, log: self.access.log.clone() });
@@ -227,6 +228,7 @@ impl Services {
         let Some(connection) = self.welcome(connection).await else { return };
         let caller = if is_forwarded { Caller::Member } else { Caller::Client };
         let client = registration.client().clone();
+        let room = client.principal.share_of(&self.room);
         let handler = AdminHandler::for_client(
             self.admin_context.clone(),
             caller,
@@ -239,7 +241,7 @@ impl Services {
             self.node.env.sleep(ADMIN_GRACE).await;
         };
         tokio::select! { biased;
-            () = run_admin_rpc(connection, handler, self.room.clone()) => {}
+            () = run_admin_rpc(connection, handler, room) => {}
             () = closed => {}
         }
     }

@@ -75,7 +75,7 @@ pub(crate) use service::{AdminServiceClient, Kind};
 pub use service::{AdminServiceRequest, AdminServiceResponse};
 pub use subjects::*;
 pub use system::*;
-pub(crate) use transport::{Received, client_transport, server_transport};
+pub(crate) use transport::{EncodedReply, Received, client_transport, server_transport};
 pub use upgrade::*;
 pub use users::*;
 pub use values::*;

@@ -10,7 +10,7 @@ use tarpc::ServerError;
 use tarpc::context::Context;
 use tarpc::server::{BaseChannel, Channel, Serve};
 
-use super::{AdminServiceRequest, AdminServiceResponse, Received, server_transport};
+use super::{AdminServiceRequest, AdminServiceResponse, EncodedReply, Received, server_transport};
 use crate::room::Room;
 use crate::types::{Code, Rejection, limits};
 
@@ -31,7 +31,7 @@ impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> AdminStream
 
 /// Serves a connection whose handshake is done, until it closes. Up to
 /// [`limits::ADMIN_REQUESTS_MAX`] requests run at a time, and each is answered when it finishes.
-/// They count towards `room` until then.
+/// They count towards `room` until their answers are written.
 pub fn serve_requests(
     stream: Box<dyn AdminStream>,
     handler: Arc<dyn RequestHandler>,
@@ -53,29 +53,31 @@ struct Server(Arc<dyn RequestHandler>);
 
 impl Serve for Server {
     type Req = Received;
-    type Resp = AdminServiceResponse;
+    type Resp = EncodedReply;
 
     async fn serve(
         self,
         context: Context,
         received: Received,
-    ) -> Result<AdminServiceResponse, ServerError> {
-        let Received { request, room: _until_answered } = received;
-        let request = match request {
-            Ok(request) => *request,
-            Err(refusal) => return Ok(*refusal),
-        };
+    ) -> Result<EncodedReply, ServerError> {
+        let reply = received.answer(|request| self.respond(context, request)).await;
+        reply.map_err(|error| ServerError::new(error.kind(), error.to_string()))
+    }
+}
+
+impl Server {
+    async fn respond(self, context: Context, request: AdminServiceRequest) -> AdminServiceResponse {
         let operation = request.operation();
         let response = self.0.handle(context, request).await;
         let mut rejection = match response {
             Ok(response) => match response.rejection() {
                 Some(rejection) => rejection.clone(),
-                None => return Ok(response),
+                None => return response,
             },
             Err(rejection) => rejection,
         };
-        // It may quote a large request, and waits for the client after the room is given back.
+        // It may quote a large request.
         rejection.message = shortened(&rejection.message);
-        Ok(operation.reject(rejection))
+        operation.reject(rejection)
     }
 }

@@ -16,26 +16,22 @@
 
 mod requests;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
-use futures::{Sink, SinkExt, Stream, StreamExt, sink, stream};
-use parking_lot::{Mutex, MutexGuard};
+use futures::{Sink, Stream, StreamExt, sink, stream};
 use serde::{Deserialize, Serialize};
 use tarpc::{ClientMessage, Request, Response, Transport, trace};
-use tokio::io::{AsyncRead, AsyncWrite, BufReader};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::time::timeout;
 use tokio_util::codec::{Encoder, FramedRead, FramedWrite, LengthDelimitedCodec};
 
 pub(crate) use self::requests::Received;
-use super::{AdminServiceRequest, AdminServiceResponse};
+use super::{AdminServiceRequest, AdminServiceResponse, Kind};
 use crate::room::{Room, Taken};
 use crate::types::{Code, Rejection, limits};
 use crate::wire::PROTOCOL_VERSION;
@@ -49,7 +45,9 @@ const MORE: u8 = b'+';
 const LAST: u8 = b'=';
 /// A longer answer is encoded and decoded on a blocking thread.
 const SHORT_BYTES_MAX: usize = 32 << 10;
-/// The replies that one end of a connection holds: one for each request that runs, and a probe's.
+/// The bytes that the server reads or writes at a time. Each such piece has a time limit.
+const PIECE_BYTES: usize = 64 << 10;
+/// The replies that a client decodes at a time: one for each request that runs, and a probe's.
 const REPLIES_MAX: usize = limits::ADMIN_REQUESTS_MAX + 1;
 
 /// Held while a long answer is encoded or decoded, and granted in the order of arrival.
@@ -77,27 +75,41 @@ where
 pub fn server_transport<S>(
     stream: S,
     room: Room,
-) -> impl Transport<Reply, ClientMessage<Received>, TransportError = io::Error> + Send + 'static
+) -> impl Transport<Response<EncodedReply>, ClientMessage<Received>, TransportError = io::Error>
++ Send
++ 'static
+where
+    S: AsyncRead + AsyncWrite + Send + 'static,
+{
+    let pauses = [limits::SESSION_STALL_MS, limits::ANSWER_STALL_MS].map(Duration::from_millis);
+    transport_with_pauses(stream, room, pauses)
+}
+
+/// The same, with the longest pauses of a client inside a request and inside an answer.
+fn transport_with_pauses<S>(
+    stream: S,
+    room: Room,
+    [in_request, in_answer]: [Duration; 2],
+) -> impl Transport<Response<EncodedReply>, ClientMessage<Received>, TransportError = io::Error>
++ Send
++ 'static
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let (reader, writer) = tokio::io::split(stream);
-    let paged = PagedRequests::default();
-    let protocol = Arc::new(AtomicU16::new(0));
-    let noted = (paged.clone(), protocol.clone());
+    let turn = Turn::default();
     let requests = stream::try_unfold(BufReader::new(reader), move |mut reader| {
-        let (mut taken, (paged, protocol)) = (room.enter(), noted.clone());
+        let (mut taken, turn) = (room.enter(), turn.clone());
         async move {
-            let text = requests::read(&mut reader, &mut taken).await?;
-            let request = text.map(|text| decode_request(&text, taken, &paged, &protocol));
+            let text = requests::read(&mut reader, &mut taken, in_request).await?;
+            let request = text.map(|text| decode_request(&text, taken, turn));
             io::Result::Ok(request.transpose()?.map(|request| (request, reader)))
         }
     });
-    let out = Box::pin(sink::unfold(FramedWrite::new(writer, frames()), |mut out, reply| async {
-        write_reply(&mut out, reply).await.map(|()| out)
-    }));
-    let encoding = FuturesUnordered::new();
-    let replies = ReplySink { paged, protocol, turn: Turn::default(), encoding, out };
+    let replies = sink::unfold(writer, move |mut out, reply: Response<EncodedReply>| async move {
+        let reply = reply.message.map_err(io::Error::other)?;
+        write_reply(&mut out, reply, in_answer).await.map(|()| out)
+    });
     Duplex { incoming: Box::pin(requests), outgoing: Box::pin(replies) }
 }
 
@@ -158,112 +170,88 @@ impl Encoder<ClientRequest> for RequestEncoder {
     }
 }
 
-/// The ids of the unanswered requests that accept pages.
-#[derive(Clone, Default)]
-struct PagedRequests(Arc<Mutex<BTreeSet<u64>>>);
-
-impl PagedRequests {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<u64>> {
-        self.0.lock()
-    }
-}
-
 fn decode_request(
     frame: &[u8],
     mut room: Taken,
-    paged: &PagedRequests,
-    client_protocol: &AtomicU16,
+    turn: Turn,
 ) -> io::Result<ClientMessage<Received>> {
+    let mut context = tarpc::context::current();
     if let Some((id, refusal)) = requests::admit(frame, &mut room)? {
-        let message = Received { request: Err(Box::new(refusal)), room };
-        let context = tarpc::context::current();
+        let form = ReplyForm { id, pages: false, protocol: 0, turn };
+        let message = Received { request: Err(Box::new(refusal)), room, form };
         return Ok(ClientMessage::Request(Request { context, id, message }));
     }
-    let mut paged = paged.lock();
     Ok(match requests::parse::<WireRequest>(frame)? {
         WireRequest::Request { context: sent, id, message, pages, protocol } => {
-            client_protocol.store(protocol, Ordering::Relaxed);
-            if pages {
-                paged.insert(id);
-            }
-            // An expired request is never answered, so its id would stay for ever.
-            if paged.len() > limits::ADMIN_PAGED_REQUESTS_MAX {
-                paged.pop_first();
-            }
             let longest = Duration::from_millis(limits::ADMIN_DEADLINE_MS_MAX);
-            let mut context = tarpc::context::current();
             context.deadline = Instant::now() + sent.deadline.min(longest);
             context.trace_context = sent.trace_context;
-            ClientMessage::Request(Request {
-                context,
-                id,
-                message: Received { request: Ok(message), room },
-            })
+            let form = ReplyForm { id, pages, protocol, turn };
+            let message = Received { request: Ok(message), room, form };
+            ClientMessage::Request(Request { context, id, message })
         }
         WireRequest::Cancel { trace_context, request_id } => {
-            paged.remove(&request_id);
             ClientMessage::Cancel { trace_context, request_id }
         }
     })
 }
 
-/// Encodes replies, and writes each as soon as it is encoded.
-struct ReplySink {
-    paged: PagedRequests,
-    /// The newest protocol version that the client knows.
-    protocol: Arc<AtomicU16>,
-    turn: Turn,
-    encoding: FuturesUnordered<BoxFuture<'static, io::Result<EncodedReply>>>,
-    out: Pin<Box<dyn Sink<EncodedReply, Error = io::Error> + Send>>,
-}
-
-impl Sink<Reply> for ReplySink {
-    type Error = io::Error;
-
-    fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = self.as_mut().poll_flush(cx)?;
-        if self.encoding.len() < REPLIES_MAX { Poll::Ready(Ok(())) } else { flushed.map(Ok) }
-    }
-
-    fn start_send(self: Pin<&mut Self>, mut reply: Reply) -> io::Result<()> {
-        if let Ok(response) = &mut reply.message {
-            response.retain_known_properties(self.protocol.load(Ordering::Relaxed));
-        }
-        let pages = self.paged.lock().remove(&reply.request_id);
-        self.encoding.push(Box::pin(EncodedReply::of(reply, pages, self.turn.clone())));
-        Ok(())
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        loop {
-            ready!(self.out.as_mut().poll_ready(cx))?;
-            match ready!(self.encoding.poll_next_unpin(cx)) {
-                Some(reply) => self.out.as_mut().start_send(reply?)?,
-                None => return self.out.as_mut().poll_flush(cx),
-            }
-        }
-    }
-
-    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.as_mut().poll_flush(cx))?;
-        self.out.as_mut().poll_close(cx)
-    }
-}
-
-struct EncodedReply {
-    text: Vec<u8>,
+/// How the reply to one request is encoded.
+struct ReplyForm {
+    id: u64,
     /// Whether the client accepts pages.
     pages: bool,
+    /// The newest protocol version that the client knows.
+    protocol: u16,
+    turn: Turn,
 }
 
-impl EncodedReply {
-    async fn of(reply: Reply, pages: bool, turn: Turn) -> io::Result<EncodedReply> {
+/// A reply, which keeps its room until it is written.
+pub struct EncodedReply {
+    text: Vec<u8>,
+    pages: bool,
+    _room: Taken,
+}
+
+impl Received {
+    /// Has `handle` answer the request, and encodes that. A read whose answer finds no room is refused.
+    pub(crate) async fn answer<F: Future<Output = AdminServiceResponse>>(
+        self,
+        handle: impl FnOnce(AdminServiceRequest) -> F,
+    ) -> io::Result<EncodedReply> {
+        let Received { request, mut room, form } = self;
+        let operation = request.as_ref().ok().map(|request| request.operation());
+        let read = operation.filter(|operation| operation.kind() == Kind::Read);
+        let work = async {
+            let response = match request {
+                Ok(request) => handle(*request).await,
+                Err(refusal) => *refusal,
+            };
+            form.encode(response).await
+        };
+        let mut text = match read {
+            Some(_) => room.room().answering(work).await?,
+            None => work.await?,
+        };
+        if let Some(operation) = read
+            && let Err(why) = room.fit_answer(text.len())
+        {
+            text = form.encode(operation.reject(why.into())).await?;
+        }
+        room.force(text.len());
+        Ok(EncodedReply { text, pages: form.pages, _room: room })
+    }
+}
+
+impl ReplyForm {
+    async fn encode(&self, mut response: AdminServiceResponse) -> io::Result<Vec<u8>> {
         use AdminServiceResponse::{BackupLog, BackupPiece, DeadLetter};
+        response.retain_known_properties(self.protocol);
         // serde_json scans a whole string before it writes any of it, and so before the limit applies.
-        let has_long_string =
-            matches!(reply.message, Ok(BackupLog(_) | BackupPiece(_) | DeadLetter(_)));
+        let has_long_string = matches!(response, BackupLog(_) | BackupPiece(_) | DeadLetter(_));
+        let (reply, pages) = (Reply { request_id: self.id, message: Ok(response) }, self.pages);
         if !has_long_string && let Some(text) = encode_reply(&reply, SHORT_BYTES_MAX as u64) {
-            return Ok(EncodedReply { text, pages });
+            return Ok(text);
         }
         let max =
             if pages { limits::ADMIN_PAGED_BYTES_MAX } else { limits::ADMIN_BYTES_MAX as u64 };
@@ -271,25 +259,42 @@ impl EncodedReply {
             Some(text) => Ok(text),
             None => too_large(reply, pages),
         };
-        let _turn = turn.lock().await;
-        Ok(EncodedReply { text: off_runtime(encode).await??, pages })
+        let _turn = self.turn.lock().await;
+        off_runtime(encode).await?
     }
 }
 
 async fn write_reply(
-    out: &mut (impl Sink<Bytes, Error = io::Error> + Unpin),
-    EncodedReply { text, pages }: EncodedReply,
+    out: &mut (impl AsyncWrite + Unpin),
+    reply: EncodedReply,
+    pause: Duration,
 ) -> io::Result<()> {
-    if !pages || text.len() <= limits::ADMIN_PAGE_BYTES {
-        return out.send(text.into()).await;
+    if !reply.pages || reply.text.len() <= limits::ADMIN_PAGE_BYTES {
+        return write_frame(out, &[], &reply.text, pause).await;
     }
-    let mut pages = text.chunks(limits::ADMIN_PAGE_BYTES);
+    let mut pages = reply.text.chunks(limits::ADMIN_PAGE_BYTES);
     while let Some(page) = pages.next() {
         let mark = if pages.len() > 0 { MORE } else { LAST };
-        out.send([&[mark][..], page].concat().into()).await?;
+        write_frame(out, &[mark], page, pause).await?;
         tokio::task::yield_now().await;
     }
     Ok(())
+}
+
+/// Fails if the client stops reading, because it would keep its room from the others.
+async fn write_frame(
+    out: &mut (impl AsyncWrite + Unpin),
+    mark: &[u8],
+    text: &[u8],
+    pause: Duration,
+) -> io::Result<()> {
+    let length = ((mark.len() + text.len()) as u32).to_be_bytes();
+    let (start, rest) = text.split_at(text.len().min(PIECE_BYTES));
+    timeout(pause, out.write_all(&[&length[..], mark, start].concat())).await??;
+    for piece in rest.chunks(PIECE_BYTES) {
+        timeout(pause, out.write_all(piece)).await??;
+    }
+    timeout(pause, out.flush()).await?
 }
 
 /// The JSON of a reply, or `None` if it has more than `max` bytes.

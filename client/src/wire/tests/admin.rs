@@ -229,12 +229,15 @@ async fn questions_travel_over_a_stream() {
     let transport = server_transport(far, crate::room::Room::new(1 << 20));
     let server = BaseChannel::with_defaults(transport).execute(serve(
         async |_, received: crate::wire::admin::Received| {
-            Ok(match *received.request.ok().unwrap() {
-                AdminServiceRequest::Status { stale: true } => {
-                    AdminServiceResponse::Status(Ok(status()))
-                }
-                _ => AdminServiceResponse::Audit(Err(Rejection::new(Code::NoLeader, "none"))),
-            })
+            let respond = |request| {
+                std::future::ready(match request {
+                    AdminServiceRequest::Status { stale: true } => {
+                        AdminServiceResponse::Status(Ok(status()))
+                    }
+                    _ => AdminServiceResponse::Audit(Err(Rejection::new(Code::NoLeader, "none"))),
+                })
+            };
+            Ok(received.answer(respond).await.unwrap())
         },
     ));
     let server = tokio::spawn(server.for_each_concurrent(None, |answering| answering));
@@ -244,4 +247,12 @@ async fn questions_travel_over_a_stream() {
     assert_eq!(refused.code, Code::NoLeader);
     drop(client);
     tokio::time::timeout(std::time::Duration::from_secs(10), server).await.unwrap().unwrap();
+}
+
+#[test]
+fn at_most_a_hundred_invalid_properties_are_listed() {
+    for (given, listed) in [(99, 99), (101, 100)] {
+        let spec = QosSpec::from_iter((0..given).map(|n| (format!("unknown_{n}"), "1".into())));
+        assert_eq!(QosValidation::entries(Level::Channel, &spec).unwrap_err().len(), listed);
+    }
 }

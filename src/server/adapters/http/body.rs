@@ -1,6 +1,6 @@
 //! Reads the body of a request within the limits of size, time and memory.
 
-use aqueduct_client::unstable::{JsonSize, NoRoom, Taken};
+use aqueduct_client::unstable::{JsonSize, NoRoom, Room, Taken};
 use axum::http::{HeaderMap, StatusCode};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -22,14 +22,14 @@ impl Body {
         headers: &HeaderMap,
         mut body: axum::body::Body,
         bytes_max: usize,
-        api: &Api,
+        (api, room): (&Api, &Room),
     ) -> Result<Body, ApiError> {
         let layers = coding::gzip_layers(headers)?;
         if body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large("body", bytes_max));
         }
         let (mut read, mut joined) =
-            (Body { bytes: Bytes::new(), room: api.options().room.enter() }, BytesMut::new());
+            (Body { bytes: Bytes::new(), room: room.enter() }, BytesMut::new());
         let deadline = Instant::now() + limits::BODY_TIME_MAX;
         while let Some(piece) = next_piece(&mut body, deadline).await? {
             if read.bytes.len() + joined.len() + piece.len() > bytes_max {
@@ -115,7 +115,7 @@ fn too_large(what: &str, bytes_max: usize) -> ApiError {
 impl From<NoRoom> for ApiError {
     fn from(why: NoRoom) -> ApiError {
         let error = match why {
-            NoRoom::Busy { .. } => {
+            NoRoom::Busy { .. } | NoRoom::Share { .. } => {
                 ApiError::overloaded(StatusCode::SERVICE_UNAVAILABLE, why.to_string())
             }
             NoRoom::TooLarge { .. } => {

@@ -190,13 +190,13 @@ async fn event_answer(caller: &Caller, page: EventPage, warnings: Warnings) -> O
         let listed = listing(page).events.pop();
         Json(listed.map(|listed| EventView { listed, body_base64: body_base64(&event), warnings }))
     };
-    Some(caller.api().events_answer(bytes, encode).await)
+    Some(caller.events_answer(bytes, encode).await)
 }
 
 async fn page_answer(caller: &Caller, page: EventPage, warnings: Warnings) -> Response {
     let bytes = page.events.iter().map(|retained| retained.event.len()).sum();
     let encode = move || Json(EventListing { warnings, ..listing(page) });
-    caller.api().events_answer(bytes, encode).await
+    caller.events_answer(bytes, encode).await
 }
 
 /// The part of `page` that fits into an answer.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aqueduct_client::unstable::Room;
 use axum::extract::FromRequestParts;
 use axum::http::Method;
 use axum::http::header::AUTHORIZATION;
@@ -25,6 +26,7 @@ pub struct Caller {
     root_token: Option<Arc<str>>,
     account: Arc<Account>,
     peer: Arc<Peer>,
+    room: Room,
     stopping: watch::Receiver<bool>,
 }
 
@@ -120,7 +122,22 @@ impl Caller {
         })?;
         let account = accounts.of(&principal, token);
         let root_token = (principal == Principal::Root).then(|| presented.into());
-        Ok(Caller { api: api.clone(), principal, root_token, account, peer, stopping })
+        let room = principal.share_of(&options.room);
+        peer.set_share(room.clone());
+        Ok(Caller { api: api.clone(), principal, root_token, account, peer, room, stopping })
+    }
+
+    /// Its share of the node's memory for requests.
+    pub fn room(&self) -> &Room {
+        &self.room
+    }
+
+    /// Takes room for an answer with `bytes` of events, until that is encoded.
+    pub fn reserve(&self, bytes: usize) -> Result<(), ApiError> {
+        let mut room = self.room.enter();
+        room.fit_events(bytes)?;
+        self.peer.keep_room(Some(room));
+        Ok(())
     }
 
     pub fn api(&self) -> &Api {

@@ -83,9 +83,11 @@ impl<T: DeserializeOwned> FromRequest<Api> for Json<T> {
 
     async fn from_request(request: Request, api: &Api) -> Result<Json<T>, ApiError> {
         let (head, body) = request.into_parts();
-        let body = Body::read(&head.headers, body, limits::JSON_BYTES_MAX, api).await?;
+        let peer = head.extensions.get::<Arc<Peer>>();
+        let room = peer.and_then(|peer| peer.share()).unwrap_or_else(|| api.options().room.clone());
+        let body = Body::read(&head.headers, body, limits::JSON_BYTES_MAX, (api, &room)).await?;
         let (parsed, room) = body.into_json(usize::MAX, parse_json::<T>)?;
-        if let Some(peer) = head.extensions.get::<Arc<Peer>>() {
+        if let Some(peer) = peer {
             peer.keep_room(Some(room));
         }
         Ok(Json(parsed))

@@ -1,23 +1,28 @@
 //! Answers that grow with the cluster or hold large events. They are encoded on a blocking thread, one
-//! at a time, and sent in pieces, so that the runtime's thread keeps moving events.
+//! at a time, and sent in pieces, so that the runtime's thread keeps moving events. They count towards
+//! the memory for requests until their clients have taken them.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
+use aqueduct_client::unstable::{NoRoom, Taken};
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_LENGTH;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use http_body_util::BodyDataStream;
+use http_body_util::{BodyDataStream, BodyExt};
 use hyper::body::Body as _;
 use serde::Serialize;
 
-use super::Api;
 use super::error::json_response;
+use super::{Api, ApiError, Caller, Peer};
 
 /// The most bytes that are written before other tasks run.
 const PIECE_BYTES: usize = 256 << 10;
+/// An answer of up to this size counts as a buffer of its connection.
+const UNCOUNTED_BYTES_MAX: u64 = 16 << 10;
 
 impl Api {
     /// The answer 200 with the JSON of `value`.
@@ -25,7 +30,9 @@ impl Api {
         let turn = self.0.long_answers.turn().await;
         in_pieces(turn.run(move || json_response(StatusCode::OK, &value)).await)
     }
+}
 
+impl Caller {
     /// The answer that `encode` makes of `bytes` of events. A short one does not wait for long ones.
     pub(super) async fn events_answer<R: IntoResponse>(
         &self,
@@ -35,8 +42,54 @@ impl Api {
         if bytes <= PIECE_BYTES {
             return encode().into_response();
         }
-        let turn = self.0.long_answers.turn().await;
+        if let Err(error) = self.reserve(bytes) {
+            return error.into_response();
+        }
+        let turn = self.api().0.long_answers.turn().await;
         in_pieces(turn.run(move || encode().into_response()).await)
+    }
+}
+
+/// Gives back the room of the request of `peer`, and takes room for its answer until that is written. If there
+/// is none, only a request that `has_no_effect` is refused.
+pub(super) fn counted(response: Response, peer: &Peer, has_no_effect: bool) -> Response {
+    // A request that is dropped ends its connection, and with it `peer`.
+    peer.keep_room(None);
+    let stated = || response.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse::<u64>().ok();
+    let length = response.body().size_hint().exact().or_else(stated);
+    let Some(length) = length.filter(|length| *length > UNCOUNTED_BYTES_MAX) else {
+        return response;
+    };
+    let Some(mut room) = peer.share().map(|share| share.enter()) else { return response };
+    if has_no_effect && let Err(why) = room.fit_answer(length as usize) {
+        return ApiError::from(why).into_response();
+    }
+    room.force(length as usize);
+    let (mut response, room) = (in_pieces(response), Arc::new(room));
+    response.headers_mut().insert(CONTENT_LENGTH, length.into());
+    let hold = move |bytes: Bytes| Bytes::from_owner(Held { bytes, _room: room.clone() });
+    response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&hold))))
+}
+
+/// A piece of a stream, which takes room until it is written.
+pub(super) fn counted_piece(bytes: Bytes, mut room: Taken) -> Result<Bytes, NoRoom> {
+    if bytes.len() as u64 <= UNCOUNTED_BYTES_MAX {
+        return Ok(bytes);
+    }
+    // The stream's subscriber may have received as much again.
+    room.fit_answer(2 * bytes.len())?;
+    Ok(Bytes::from_owner(Held { bytes, _room: Arc::new(room) }))
+}
+
+/// Bytes with their room. hyper drops a body before it has written the last piece.
+struct Held {
+    bytes: Bytes,
+    _room: Arc<Taken>,
+}
+
+impl AsRef<[u8]> for Held {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

@@ -241,10 +241,9 @@ impl Routes {
     /// Answers one request of the connection `peer`.
     pub async fn answer(&self, mut request: Request, peer: Arc<Peer>) -> Response {
         request.extensions_mut().insert(peer.clone());
+        let has_no_effect = request.method().is_safe();
         let Ok(response) = self.router.clone().call(request).await;
-        // A request that is dropped ends its connection, and with it `peer`.
-        peer.keep_room(None);
-        response
+        long_answer::counted(response, &peer, has_no_effect)
     }
 }
 

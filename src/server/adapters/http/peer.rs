@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use aqueduct_client::unstable::Taken;
+use aqueduct_client::unstable::{Room, Taken};
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
@@ -22,6 +22,7 @@ pub struct Peer {
     admission: Notify,
     input_ended: SetOnce<()>,
     room: Mutex<Option<Taken>>,
+    share: Mutex<Option<Room>>,
 }
 
 impl Peer {
@@ -32,12 +33,22 @@ impl Peer {
             admission: Notify::new(),
             input_ended: SetOnce::new(),
             room: Mutex::default(),
+            share: Mutex::default(),
         }
     }
 
     /// Keeps the room of the request in progress, whose handler has only the parsed body.
     pub(super) fn keep_room(&self, room: Option<Taken>) {
         *self.room.lock() = room;
+    }
+
+    /// The memory for requests that the sender of the latest authenticated request may use.
+    pub(super) fn share(&self) -> Option<Room> {
+        self.share.lock().clone()
+    }
+
+    pub(super) fn set_share(&self, share: Room) {
+        *self.share.lock() = Some(share);
     }
 
     pub fn is_admitted(&self) -> bool {

@@ -144,7 +144,7 @@ async fn publish_as(
         Mode::Plain | Mode::Binary => event_bytes_max,
         Mode::Structured | Mode::Batch => limits::BODY_BYTES_MAX,
     };
-    let body = Body::read(&head.headers, body, body_bytes_max, caller.api()).await;
+    let body = Body::read(&head.headers, body, body_bytes_max, (caller.api(), caller.room())).await;
     let Body { bytes, mut room } = body.map_err(|error| {
         if error.status == StatusCode::PAYLOAD_TOO_LARGE && body_bytes_max == event_bytes_max {
             error.hint("publish a reference to the data, or raise the nodes' event_bytes_max")

@@ -6,6 +6,7 @@ mod text;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use aqueduct_client::unstable::Room;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName};
@@ -22,6 +23,7 @@ use super::browse::selection::Selection;
 use super::error::ErrorBody;
 use super::event::{CloudEvent, ListedEvent};
 use super::extract::EVENT_STREAM;
+use super::long_answer::counted_piece;
 use super::prefer::preference;
 use super::pull::waiting::Waiting;
 use super::warning::Warnings;
@@ -110,7 +112,7 @@ pub async fn open(
         let reason = tokio::select! { biased;
             reason = caller.ended() => Some(reason),
             () = sender.closed() => None,
-            sent = feed.send_all(&sender, warnings) => sent.err(),
+            sent = feed.send_all(&sender, caller.room(), warnings) => sent.err(),
         };
         drop((feed, place, waiting));
         if let Some(reason) = reason {
@@ -248,10 +250,12 @@ struct Feed {
 }
 
 impl Feed {
-    /// Runs until enough events are sent, the end is reached, the reader stalls, or the subscriber fails.
+    /// Runs until enough events are sent, the end is reached, the reader stalls, the subscriber fails, or there is
+    /// no room for a piece.
     async fn send_all(
         &mut self,
         sender: &mpsc::Sender<Bytes>,
+        room: &Room,
         warnings: Warnings,
     ) -> Result<(), Rejection> {
         let mut text = Text::default();
@@ -272,7 +276,11 @@ impl Feed {
         if self.stale.is_none() {
             self.keep_alive(&mut text);
         }
-        while sender.send_timeout(text.into_bytes(), STALL_MAX).await.is_ok() && self.left > 0 {
+        loop {
+            let piece = counted_piece(text.into_bytes(), room.enter())?;
+            if sender.send_timeout(piece, STALL_MAX).await.is_err() || self.left == 0 {
+                return Ok(());
+            }
             text = Text::default();
             let is_at_end = self.receive(&mut text).await?;
             let errors = self.subscriber.filter_errors();
@@ -284,7 +292,6 @@ impl Feed {
                 self.left = 0;
             }
         }
-        Ok(())
     }
 
     /// The id of the reader's position.

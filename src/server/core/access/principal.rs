@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use aqueduct_client::unstable::Room;
+
 use super::Need;
 use super::need::dead_letter_route;
 use crate::core::machine::Machine;
@@ -31,6 +33,15 @@ impl Principal {
         let user = user.or_else(|| machine.user_by_key_token(token));
         let member = || machine.member_by_token(token, now).cloned().map(Principal::Cluster);
         user.cloned().map(Principal::User).or_else(member)
+    }
+
+    /// Its share of a node's memory for requests. As with connections, root and the nodes may take all.
+    pub fn share_of(&self, room: &Room) -> Room {
+        match self {
+            Principal::Root | Principal::Node => room.clone(),
+            Principal::User(user) => room.of_user(user.name.as_str()),
+            Principal::Cluster(_) => room.of_user(self.name().as_str()),
+        }
     }
 
     /// The name in listings and logs. A member cluster has that of its admins, which no user can have.

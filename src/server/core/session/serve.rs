@@ -92,6 +92,7 @@ where
     let (proxies, caller) = (AttachedProxies::default(), caller.map(Arc::new));
     let mut writer = Writer {
         frames,
+        room: reader.room().cloned(),
         outbox: outbox.clone(),
         cluster: cluster.clone(),
         delivery: delivery.clone(),

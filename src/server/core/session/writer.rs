@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aqueduct_client::unstable::{Room, Taken};
 use futures::{FutureExt, Stream, StreamExt, stream};
 use tokio::io::AsyncWrite;
 
@@ -32,12 +33,16 @@ use crate::wire::{
 const HEAD_BYTES: usize = 48;
 /// Frames whose payloads are loaded at a time: one is read from the disk while another is written.
 const FRAMES_LOADING: usize = 2;
+/// The pause between attempts to take room for a large delivery.
+const ROOM_PAUSE: Duration = Duration::from_millis(10);
 /// The number of checks for write progress within [`limits::SESSION_STALL_MS`].
 const STALL_CHECKS: u32 = 5;
 
 /// Writes what waits in the outbox.
 pub(super) struct Writer<W, C, E> {
     pub frames: FrameWriter<W>,
+    /// The node's memory for requests, if large deliveries count towards it.
+    pub room: Option<Room>,
     pub outbox: Outbox,
     pub cluster: C,
     pub delivery: Handle,
@@ -149,6 +154,7 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         if planted(Bug::MemoryFirst) {
             heads.events.sort_by_key(|event| self.cluster.cached_payload(event.key).is_none());
         }
+        let _room = self.room_for(&heads.events).await?;
         let cluster = self.cluster.clone();
         let frames = stream::iter(frames(std::mem::take(&mut heads.events)));
         let loading = frames.map(|frame| load(cluster.clone(), frame));
@@ -161,6 +167,26 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
             }
         }
         Ok(())
+    }
+
+    /// Waits for the memory to load and write these events, unless they fit into one ordinary frame.
+    async fn room_for(&mut self, events: &[dispatch::Delivery]) -> Result<Option<Taken>, End> {
+        let (all, frame) =
+            events.iter().fold((0, limits::FRAME_BYTES_TARGET), |(all, frame), event| {
+                (all + event.size as usize, frame.max(event.size as usize))
+            });
+        let Some(room) = self.room.as_ref().filter(|_| all > limits::FRAME_BYTES_TARGET) else {
+            return Ok(None);
+        };
+        let (mut taken, env) = (room.enter(), self.env.clone());
+        let waiting = async move {
+            while taken.fit_answer(all.min((FRAMES_LOADING + 1) * frame)).is_err() {
+                env.sleep(ROOM_PAUSE).await;
+            }
+            taken
+        };
+        let mut waiting = pin!(waiting.into_stream());
+        self.next_loaded(&mut waiting).await
     }
 
     /// Writes a plain subscriber's events and gaps in their order. Returns false if it was interrupted.

@@ -2,14 +2,20 @@
 //!
 //! hyper either drops such a request, which loses the answer to a publish, or does not look. So it is
 //! told not to look, and this reads one byte ahead of it. A pull or a stream can then end.
+//!
+//! It also fails a write for which the client has made no space in time, which hyper would await for ever.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
+
+use crate::types::limits::ANSWER_STALL_MS;
 
 /// A stream that is read through a shared reference, within one task.
 pub(super) struct WatchedInput<S>(Mutex<State<S>>);
@@ -18,11 +24,32 @@ struct State<S> {
     stream: S,
     /// A byte that was read ahead.
     ahead: Option<u8>,
+    /// Runs while writing is blocked.
+    stall: Option<Pin<Box<Sleep>>>,
+    stall_max: Duration,
+}
+
+impl<S: Unpin> State<S> {
+    fn write<T>(
+        &mut self,
+        cx: &mut Context,
+        write: impl FnOnce(Pin<&mut S>, &mut Context) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        let polled = write(Pin::new(&mut self.stream), cx);
+        if polled.is_ready() {
+            self.stall = None;
+            return polled;
+        }
+        let begin = || Box::pin(sleep(self.stall_max));
+        ready!(self.stall.get_or_insert_with(begin).as_mut().poll(cx));
+        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+    }
 }
 
 impl<S: AsyncRead + Unpin> WatchedInput<S> {
     pub fn new(stream: S) -> WatchedInput<S> {
-        WatchedInput(Mutex::new(State { stream, ahead: None }))
+        let stall_max = Duration::from_millis(ANSWER_STALL_MS);
+        WatchedInput(Mutex::new(State { stream, ahead: None, stall: None, stall_max }))
     }
 
     /// Completes when all input has been read, and no more will come. The task must poll this each
@@ -70,7 +97,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for &WatchedInput<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for &WatchedInput<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0.lock().stream).poll_write(cx, bytes)
+        self.0.lock().write(cx, |stream, cx| stream.poll_write(cx, bytes))
     }
 
     fn poll_write_vectored(
@@ -78,7 +105,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for &WatchedInput<S> {
         cx: &mut Context,
         slices: &[IoSlice],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0.lock().stream).poll_write_vectored(cx, slices)
+        self.0.lock().write(cx, |stream, cx| stream.poll_write_vectored(cx, slices))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -86,7 +113,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for &WatchedInput<S> {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0.lock().stream).poll_flush(cx)
+        self.0.lock().write(cx, |stream, cx| stream.poll_flush(cx))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context) -> Poll<io::Result<()>> {
@@ -120,5 +147,16 @@ mod tests {
             let count = (&input).read(&mut read).await.unwrap();
             assert_eq!(&read[..count], sent);
         }
+    }
+
+    #[tokio::test]
+    async fn a_write_fails_when_the_client_takes_nothing_for_long() {
+        let (mut client, server) = tokio::io::duplex(1);
+        let (output, stall_max) = (WatchedInput::new(server), Duration::from_millis(50));
+        output.0.lock().stall_max = stall_max;
+        let (mut writer, began) = (&output, tokio::time::Instant::now());
+        let (written, read) = tokio::join!(writer.write_all(b"abc"), client.read_u8());
+        assert_eq!((written.unwrap_err().kind(), read.unwrap()), (io::ErrorKind::TimedOut, b'a'));
+        assert!(began.elapsed() >= stall_max);
     }
 }

@@ -11,7 +11,9 @@ use super::identities::short_text;
 use super::scan::off_runtime;
 use crate::core::access::{Need, Principal};
 use crate::core::machine::{Machine, SubjectKey};
-use crate::types::{EventIdentity, JobReport, JobState, Name, ProxyId, Rejection, Seq, Timestamp};
+use crate::types::{
+    Event, EventIdentity, JobReport, JobState, Name, ProxyId, Rejection, Seq, Timestamp,
+};
 use crate::wire::admin::RetainedEvent;
 
 /// How often the leader looks for the progress of jobs that have run for long.
@@ -152,11 +154,16 @@ fn parse(channel: &Name, retained: &RetainedEvent) -> Option<(Seq, Progress)> {
     let event = retained.event.decode().ok()?;
     let seq = results::job_of(&event, channel)
         .filter(|_| event.event_type() == Some(results::PROGRESS))?;
-    let is_small = JsonSize::of(&event.body).values <= VALUES_MAX;
-    let value = is_small.then(|| event.json::<Value>().ok()).flatten();
-    let value = value.unwrap_or_else(|| String::from_utf8_lossy(&event.body).into());
+    let value = value_of(&event);
     let accepted = Timestamp(retained.accepted_us);
     Some((seq, Progress { accepted, text: short_text(&value), percent: percent(&value) }))
+}
+
+/// The JSON of a progress, or else its text.
+fn value_of(event: &Event) -> Value {
+    let is_small = JsonSize::of(&event.body).values <= VALUES_MAX;
+    let value = is_small.then(|| event.json::<Value>().ok()).flatten();
+    value.unwrap_or_else(|| String::from_utf8_lossy(&event.body).into())
 }
 
 /// The share that a progress states, in the forms that `docs/guides/results.md` lists.
@@ -202,6 +209,15 @@ mod tests {
             ("[2, 5]", None),
         ] {
             assert_eq!(percent(&serde_json::from_str(json).unwrap()), expected, "{json}");
+        }
+    }
+
+    #[test]
+    fn a_progress_with_very_many_values_stays_a_text() {
+        for (items, is_parsed) in [(VALUES_MAX - 10, true), (VALUES_MAX, false)] {
+            let json = serde_json::json!({"percent": 40, "items": vec![0; items]}).to_string();
+            let value = value_of(&Event::of_body(json));
+            assert_eq!((value.is_object(), value.is_string()), (is_parsed, !is_parsed));
         }
     }
 }

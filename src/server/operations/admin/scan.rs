@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use aqueduct_client::unstable::Room;
+
 use super::context::AdminContext;
 use crate::core::consensus::PageError;
 use crate::core::delivery::Cluster;
@@ -275,6 +277,7 @@ impl AdminContext {
             (candidates, criteria)
         })
         .await?;
+        Room::reserve(candidates.events.iter().map(|event| event.slot.size as usize).sum())?;
         let (channel, keys) = (candidates.channel, candidates.events.iter().map(|e| e.slot.key()));
         let payloads = self.events_cluster().payloads(keys.collect()).await;
         let mut selected = off_runtime(move || select(candidates, payloads, &criteria)).await?;

@@ -10,19 +10,18 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 use tokio::time::timeout;
 
-use crate::room::{NoRoom, Taken};
-use crate::types::{Code, Rejection, limits};
+use super::{PIECE_BYTES, ReplyForm};
+use crate::room::Taken;
+use crate::types::limits;
 use crate::wire::admin::service::Operation;
 use crate::wire::admin::{AdminServiceRequest, AdminServiceResponse};
-
-/// The bytes that are read at a time. An announced length takes no more memory than that.
-const PIECE_BYTES: usize = 64 << 10;
 
 /// A request, which keeps its room until it is answered.
 pub struct Received {
     /// The answer in its place, if it has found no room.
-    pub request: Result<Box<AdminServiceRequest>, Box<AdminServiceResponse>>,
-    pub room: Taken,
+    pub(super) request: Result<Box<AdminServiceRequest>, Box<AdminServiceResponse>>,
+    pub(super) room: Taken,
+    pub(super) form: ReplyForm,
 }
 
 impl tarpc::RequestName for Received {
@@ -31,10 +30,12 @@ impl tarpc::RequestName for Received {
     }
 }
 
-/// The JSON of the next request; `None` if the connection ends between requests.
+/// The JSON of the next request; `None` if the connection ends between requests. It fails after a `pause`
+/// inside a request, because the client would keep its room from the others.
 pub(super) async fn read(
     reader: &mut (impl AsyncBufRead + Unpin),
     room: &mut Taken,
+    pause: Duration,
 ) -> io::Result<Option<Vec<u8>>> {
     if reader.fill_buf().await?.is_empty() {
         return Ok(None);
@@ -43,12 +44,11 @@ pub(super) async fn read(
     if length > limits::ADMIN_BYTES_MAX {
         return Err(io::Error::other(format!("an admin request announces {length} bytes")));
     }
+    // In pieces, so that an announced length takes no memory.
     while text.len() < length {
         let (start, end) = (text.len(), length.min(text.len() + PIECE_BYTES));
         room.resize(end)?;
         text.resize(end, 0);
-        // A client that stops inside a request would keep its room from the others.
-        let pause = Duration::from_millis(limits::SESSION_STALL_MS);
         timeout(pause, reader.read_exact(&mut text[start..])).await??;
     }
     Ok(Some(text))
@@ -68,8 +68,7 @@ pub(super) fn admit(
     let Err(why) = room.resize(room.bytes() + size.value_bytes()) else { return Ok(None) };
     let Head::Request { id, message } = parse::<Head>(text)?;
     let operation = message.into_keys().next().ok_or(why)?;
-    let code = if matches!(why, NoRoom::Busy { .. }) { Code::Overloaded } else { Code::BadRequest };
-    Ok(Some((id, operation.reject(Rejection::new(code, why.to_string()).hint(why.hint())))))
+    Ok(Some((id, operation.reject(why.into()))))
 }
 
 pub(super) fn parse<T: DeserializeOwned>(text: &[u8]) -> io::Result<T> {

@@ -1,6 +1,7 @@
 //! This transport against itself, and against tarpc's own, which knows no pages.
 
-use futures::future;
+use futures::future::BoxFuture;
+use futures::{SinkExt, future};
 use serde_json::{Value, json};
 use tarpc::context;
 use tarpc::server::{BaseChannel, Channel, serve};
@@ -9,6 +10,7 @@ use tokio_serde::formats::Json;
 
 use super::*;
 use crate::types::{Event, Name, NodeId, Tenure};
+use crate::wire::admin::server::{RequestHandler, serve_requests};
 use crate::wire::admin::{
     AdminServiceClient, Answer, ClusterChange, ClusterEntry, ClusterList, Role,
 };
@@ -44,33 +46,48 @@ fn unpaged<In: for<'de> Deserialize<'de>, Out: Serialize>(
 }
 
 /// Refuses `whoami`, and answers every other request with a list of about `bytes` bytes.
-fn spawn_server<R: tarpc::RequestName + Send + Sync + 'static>(
-    transport: impl Transport<Reply, ClientMessage<R>> + Send + 'static,
-    open: fn(R) -> AdminServiceRequest,
-    bytes: usize,
-) {
-    let answers = BaseChannel::with_defaults(transport).execute(serve(move |_, request: R| {
-        future::ok(match open(request) {
-            AdminServiceRequest::Clusters {} => AdminServiceResponse::Clusters(Ok(clusters(bytes))),
-            AdminServiceRequest::Whoami {} => {
-                AdminServiceResponse::Whoami(Err(Rejection::new(Code::NotAllowed, "short")))
-            }
-            _ => AdminServiceResponse::ChangeClusters(Ok(clusters(bytes))),
-        })
-    }));
-    tokio::spawn(answers.for_each_concurrent(None, |answer| answer));
+fn respond(request: AdminServiceRequest, bytes: usize) -> AdminServiceResponse {
+    match request {
+        AdminServiceRequest::Clusters {} => AdminServiceResponse::Clusters(Ok(clusters(bytes))),
+        AdminServiceRequest::Whoami {} => {
+            AdminServiceResponse::Whoami(Err(Rejection::new(Code::NotAllowed, "short")))
+        }
+        _ => AdminServiceResponse::ChangeClusters(Ok(clusters(bytes))),
+    }
+}
+
+struct Lists(usize);
+
+impl RequestHandler for Lists {
+    fn handle(
+        &self,
+        _: context::Context,
+        request: AdminServiceRequest,
+    ) -> BoxFuture<'_, Result<AdminServiceResponse, Rejection>> {
+        Box::pin(future::ok(respond(request, self.0)))
+    }
+}
+
+fn paging_server(stream: DuplexStream, bytes: usize, room: &Room) -> BoxFuture<'static, ()> {
+    serve_requests(Box::new(stream), Arc::new(Lists(bytes)), room.clone())
 }
 
 fn spawn_paging_server(stream: DuplexStream, bytes: usize) {
-    let transport = server_transport(stream, Room::new(limits::REQUESTS_BYTES_MIN));
-    spawn_server::<Received>(transport, |received| *received.request.ok().unwrap(), bytes);
+    tokio::spawn(paging_server(stream, bytes, &Room::new(limits::REQUESTS_BYTES_MIN)));
+}
+
+fn spawn_unpaged_server(stream: DuplexStream, bytes: usize) {
+    let transport = unpaged::<ClientRequest, Reply>(stream);
+    let answers = BaseChannel::with_defaults(transport)
+        .execute(serve(move |_, request: AdminServiceRequest| future::ok(respond(request, bytes))));
+    tokio::spawn(answers.for_each_concurrent(None, |answer| answer));
 }
 
 fn connect(client_pages: bool, server_pages: bool, bytes: usize) -> AdminServiceClient {
     let (near, far) = duplex(64 << 10);
     match server_pages {
         true => spawn_paging_server(far, bytes),
-        false => spawn_server::<AdminServiceRequest>(unpaged(far), |request| request, bytes),
+        false => spawn_unpaged_server(far, bytes),
     }
     match client_pages {
         true => AdminServiceClient::new(Default::default(), client_transport(near)).spawn(),
@@ -130,6 +147,44 @@ async fn a_deadline_of_any_length_is_served() {
         client.send(json!({"Request": request})).await.unwrap();
         let reply = client.next().await.unwrap().unwrap();
         assert_eq!(reply["message"]["Ok"]["Clusters"]["Ok"]["answered_by"], 1, "{reply}");
+    }
+}
+
+#[tokio::test]
+async fn without_room_for_its_answer_a_read_is_refused_and_a_change_is_answered() {
+    let (room, (near, far)) = (Room::new(1 << 20), duplex(4096));
+    let mut others = room.enter();
+    others.resize(1 << 20).unwrap();
+    tokio::spawn(paging_server(far, 100_000, &room));
+    let client = AdminServiceClient::new(Default::default(), client_transport(near)).spawn();
+    let refusal = client.clusters(patient()).await.unwrap().map(drop).unwrap_err();
+    assert_eq!(refusal.code, Code::Overloaded);
+    let change = ClusterChange::Reseed(Name::default_channel());
+    assert!(client.change_clusters(patient(), change).await.unwrap().is_ok());
+    drop(others);
+    assert!(client.clusters(patient()).await.unwrap().is_ok());
+}
+
+#[tokio::test]
+async fn a_client_that_stops_inside_a_request_or_an_answer_loses_its_connection_and_its_room() {
+    let context = json!({"trace_context": trace::Context::default()});
+    let text = json!({"Request": {"context": context, "id": 7, "message": {"Clusters": {}}}});
+    let text = text.to_string();
+    let (short, never) = (Duration::from_millis(50), Duration::from_secs(3600));
+    for (missing, pauses) in [(1, [short, never]), (0, [never, short])] {
+        let (room, (mut near, far)) = (Room::new(1 << 20), duplex(4096));
+        near.write_u32((text.len() + missing) as u32).await.unwrap();
+        near.write_all(text.as_bytes()).await.unwrap();
+        let transport = transport_with_pauses(far, room.clone(), pauses);
+        let answers =
+            BaseChannel::with_defaults(transport).execute(serve(async |_, received: Received| {
+                let handle = |request| future::ready(respond(request, SHORT_BYTES_MAX / 2));
+                Ok(received.answer(handle).await.unwrap())
+            }));
+        let (served, began) = (answers.for_each_concurrent(None, |answer| answer), Instant::now());
+        timeout(Duration::from_secs(30), served).await.expect("the connection ends");
+        assert!(began.elapsed() >= short);
+        assert_eq!(room.enter().resize(1 << 20), Ok(()));
     }
 }
 

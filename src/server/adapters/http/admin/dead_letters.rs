@@ -119,7 +119,7 @@ async fn get_dead_letter(caller: Caller, Path((channel, seq)): Path<(Name, Seq)>
             DeadLetterView { letter: detail.letter, event, body_base64: body_base64(&bytes) },
         ))
     };
-    Ok(caller.api().events_answer(length, encode).await)
+    Ok(caller.events_answer(length, encode).await)
 }
 
 /// Either `seqs`, or any of `all`, `proxy` and `reason`.

@@ -77,5 +77,5 @@ async fn get_key(
         }
         Json(KeyListing { listing: EventListing { warnings, ..listing }, version, history_start })
     };
-    Ok(caller.api().events_answer(bytes, encode).await)
+    Ok(caller.events_answer(bytes, encode).await)
 }

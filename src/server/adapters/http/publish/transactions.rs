@@ -104,7 +104,9 @@ struct TransactionFailed {
 )]
 async fn transact(caller: Caller, request: Request) -> Result<Response, TransactionFailed> {
     let (head, body) = request.into_parts();
-    let body = Body::read(&head.headers, body, limits::BODY_BYTES_MAX, caller.api()).await?;
+    let body =
+        Body::read(&head.headers, body, limits::BODY_BYTES_MAX, (caller.api(), caller.room()))
+            .await?;
     let (request, mut room) = body.into_json(EVENT_DEPTH, parse_json::<TransactionRequest>)?;
     // The client encodes the events into a frame, and the session receives a copy of that.
     room.resize(room.bytes() + 2 * room.bytes().min(TRANSACTION_BYTES_MAX))

@@ -177,6 +177,14 @@ impl Poll<'_> {
             turn.unsent = deliveries.iter().map(|delivery| delivery.seq).collect();
             return Ok(None);
         }
+        let bytes = deliveries.iter().map(|delivery| delivery.event.len()).sum::<usize>();
+        if let Err(error) = self.caller.reserve(bytes) {
+            // With an id the repeat gets these deliveries, and a release could take them from its receiver.
+            if self.id.is_none() {
+                turn.unsent = deliveries.iter().map(|delivery| delivery.seq).collect();
+            }
+            return Err(error);
+        }
         known.origin.set_predecessors(&consumer.puller.predecessors());
         let token = |delivery: &_| consumer.puller.token(delivery).map(|token| token.to_string());
         let events = deliveries

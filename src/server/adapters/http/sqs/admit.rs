@@ -35,13 +35,15 @@ pub async fn admit(
         |error: &Error| api.options().log.refused(None, &peer.addr, "use SQS", &error.message);
     // No headers, so that the body stays as it was signed.
     let headers = HeaderMap::new();
-    let (accounts, read) = (&api.0.sqs_accounts, Body::read(&headers, body, BODY_BYTES_MAX, api));
+    let accounts = &api.0.sqs_accounts;
     let Some((signature, record)) = key_of(api, signature).await.inspect_err(logged)? else {
         let caller = Caller::admit_to(accounts, parts, None, api).await?;
-        return Ok((caller, region, read.await?));
+        let body = Body::read(&headers, body, BODY_BYTES_MAX, (api, caller.room())).await?;
+        return Ok((caller, region, body));
     };
     signature.check_head(parts, SystemTime::now()).inspect_err(logged)?;
-    let body = read.await?;
+    let room = api.options().room.of_user(record.user.as_str());
+    let body = Body::read(&headers, body, BODY_BYTES_MAX, (api, &room)).await?;
     signature.verify(parts, &body.bytes, &record.key.secret_access_key).inspect_err(logged)?;
     Ok((Caller::admit_to(accounts, parts, Some(&record.token), api).await?, region, body))
 }

@@ -129,10 +129,11 @@ pub async fn answer(api: &Api, request: Request, peer: &Arc<Peer>, is_plain: boo
         Ok((action, _room)) => action.await,
         Err(error) => Err(error),
     };
-    match answered {
+    let response = match answered {
         Ok(Answer(json)) => respond(StatusCode::OK, json),
         Err(error) => error.into_response(),
-    }
+    };
+    super::long_answer::counted(response, peer, false)
 }
 
 /// Parses the parameters of an action, and returns its work.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aqueduct_client::unstable::Room;
 use bytes::Bytes;
 use tokio::io::{DuplexStream, duplex};
 use tokio::task::JoinHandle;
@@ -52,7 +53,22 @@ impl Node {
 
     /// A client that holds up to `bytes` unread.
     pub fn client_with_pipe(&self, bytes: usize) -> Client {
-        let options = Options {
+        Client::connect(self.options(), bytes)
+    }
+
+    /// The client's end of a session whose large frames count towards `room`.
+    pub fn stream_within(&self, room: &Room) -> (DuplexStream, JoinHandle<End>) {
+        let ((near, far), options) = (duplex(4096), self.options());
+        let (mut reader, writer) = split(far, limits::FRAME_BYTES_MAX);
+        reader.keep_to(room);
+        let server = tokio::spawn(async move {
+            serve_as(reader, writer, &Hello::new(Service::Data, "test"), None, options).await
+        });
+        (near, server)
+    }
+
+    fn options(&self) -> Options<FakeCluster, TestTime> {
+        Options {
             cluster: self.cluster.clone(),
             delivery: self.delivery.clone(),
             suppliers: Default::default(),
@@ -62,8 +78,7 @@ impl Node {
             home: ClusterId(7),
             event_bytes_max: limits::EVENT_BYTES_MAX,
             shutdown: self.stopping.clone(),
-        };
-        Client::connect(options, bytes)
+        }
     }
 
     /// Moves time, and hears what comes of it.

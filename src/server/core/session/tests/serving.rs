@@ -1,6 +1,8 @@
 //! Whole sessions: frames in, frames out, with the delivery task between them.
 
+use aqueduct_client::unstable::Room;
 use bytes::Bytes;
+use tokio::io::AsyncWriteExt;
 
 use super::client::{Node, acks, push};
 use crate::core::delivery::Cluster;
@@ -415,4 +417,23 @@ async fn a_leader_that_a_majority_does_not_confirm_serves_nobody() {
         End::Closed(reason) => assert_eq!(reason.code, Code::NoLeader),
         other => panic!("{other:?}"),
     }
+}
+
+#[tokio::test]
+async fn a_client_that_stops_inside_a_large_frame_loses_its_connection_and_its_room() {
+    let (node, room) = (Node::new(), Room::new(1 << 20));
+    let (mut stream, server) = node.stream_within(&room);
+    let header = [&(1u32 << 20).to_le_bytes()[..], &[0; 4], &[1, 0, 0, 0]].concat();
+    stream.write_all(&[header, vec![0; 512 << 10]].concat()).await.unwrap();
+    assert!(room.enter().resize(1 << 20).is_err());
+    let mut passed_ms = 0;
+    while !server.is_finished() {
+        assert!(passed_ms < 2 * limits::SESSION_STALL_MS, "the session goes on");
+        node.time.advance(10);
+        passed_ms += 10;
+        tokio::task::yield_now().await;
+    }
+    assert!(passed_ms >= limits::SESSION_STALL_MS, "it ends after {passed_ms} ms");
+    assert!(matches!(server.await.unwrap(), End::Stalled));
+    assert_eq!(room.enter().resize(1 << 20), Ok(()));
 }
