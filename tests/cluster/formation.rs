@@ -219,6 +219,33 @@ async fn nodes_whose_lists_differ_found_nothing() {
     }
 }
 
+#[tokio::test]
+async fn a_running_cluster_adopts_no_node_that_means_to_found_another() {
+    let ([mut running, mut stranger, mut second], _, _slot) = three().await;
+    let (absent, dir) = (Host::new(), tempfile::tempdir().expect("a directory"));
+    let list = [running.peer(), stranger.peer(), absent.peer()].join(",");
+    let token = dir.path().join("token");
+    std::fs::write(&token, "the token of another cluster").expect("write a token");
+    running.start(&["--bootstrap"]);
+    running.ready().await;
+
+    let mut node = stranger.node(&["--initial-cluster", &list]);
+    node.env("AQUEDUCT_CLUSTER_TOKEN_FILE", &token);
+    stranger.run(node);
+    stranger.waits("admits no new node that has one").await;
+    stranger.kill().await;
+    stranger.start(&["--initial-cluster", &list]);
+    stranger.waits("has founded a cluster of its own").await;
+    stranger.kill().await;
+    assert_eq!(running.cluster().await.1, [1]);
+
+    second.start(&["--join", &running.peer()]);
+    second.ready().await;
+    stranger.start(&["--initial-cluster", &list]);
+    stranger.waits("whose other voters are not in initial_cluster").await;
+    assert_eq!(running.cluster().await.1, [1, 2]);
+}
+
 /// The peer port is bound to all interfaces of a network namespace that has only loopback.
 #[tokio::test]
 async fn beyond_loopback_a_node_that_founds_by_itself_stays_the_only_member() {

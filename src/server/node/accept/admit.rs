@@ -3,6 +3,7 @@
 use super::ListenerConfig;
 use crate::node::credentials::Current;
 use crate::node::token::Secret;
+use crate::operations::admin::{JOINING_NODE, LISTED_NODE};
 use crate::types::{ClusterId, Code, Rejection, TokenDigest, advice};
 use crate::wire::{Hello, Service};
 
@@ -102,6 +103,16 @@ fn check_token(hello: &mut Hello, config: &ListenerConfig) -> Result<(), Rejecti
         if hello.member.is_some() {
             return Ok(());
         }
+    }
+    // Members may have a token before this node has it, but such a new node would refuse its leader's calls.
+    if config.requires == Requires::ClusterToken
+        && !token.is_required()
+        && !hello.token.is_empty()
+        && [JOINING_NODE, LISTED_NODE].contains(&hello.name.as_str())
+    {
+        let message = "a node without a cluster token admits no new node that has one";
+        return Err(Rejection::new(Code::Unauthorized, message)
+            .hint("check the address, or give all nodes the same cluster_token_file"));
     }
     if token.admits(&hello.token) {
         return Ok(());

@@ -31,6 +31,7 @@ use super::sockets::Sockets;
 use crate::client::{AdminClient, AdminError};
 use crate::core::consensus::Member;
 use crate::core::storage::Owner;
+use crate::operations::admin::{JOINING_NODE, LISTED_NODE};
 use crate::support::env::Runtime;
 use crate::support::log::{info, warn};
 use crate::transport::Network;
@@ -173,6 +174,14 @@ async fn found_or_join(
     };
     let members = match client(context, Some(cluster), &through, *limit).cluster().await {
         Ok(answer) => answer.value.members,
+        Err(AdminError::Refused(why)) if why.code == Code::Unauthorized => {
+            return Ok(Attempt::Wait(format!(
+                "{} belongs to cluster {cluster}, and {}. Correct initial_cluster, or give all nodes the \
+                 same cluster_token_file",
+                through.join(", "),
+                why.message
+            )));
+        }
         Err(error) => {
             if matches!(error, AdminError::Unreachable { .. }) {
                 *limit = ASK_MAX.min(2 * *limit);
@@ -183,6 +192,9 @@ async fn found_or_join(
             return Ok(Attempt::Wait(format!("{why} ({}). {RECOVER}", cause(&error))));
         }
     };
+    let is_known = members.iter().any(|known| known.peer_addr == member.peer_addr);
+    let voters = members.iter().filter(|known| known.role != Role::Learner).count();
+    let is_stranger = !is_known && through.len() == 1 && voters > 1;
     if let Some(MemberEntry { id, peer_addr, .. }) =
         silent_voter(context, member, cluster, members).await
     {
@@ -191,6 +203,14 @@ async fn found_or_join(
              member. Start that node, or if this one takes its place: {}",
             member.peer_addr,
             advice!(cluster_remove, id)
+        )));
+    }
+    // All voters answer, so the list lacks the others.
+    if is_stranger {
+        return Ok(Attempt::Wait(format!(
+            "{} belongs to cluster {cluster}, whose other voters are not in initial_cluster. Correct the \
+             list. To add this node to that cluster, name a member in `join` instead",
+            through.join(", ")
         )));
     }
     *limit = ADMISSION_MIN.max(*limit);
@@ -235,6 +255,9 @@ async fn join(
             Ok(Attempt::Admitted(Admission { owner, seed_peers }))
         }
         Err(error) if is_final(&error) => Err(NodeError::Join { through, error }),
+        Err(AdminError::Refused(why)) if why.code == Code::MembershipRefused => {
+            Ok(Attempt::Wait(format!("cannot join through {through} yet: {why}")))
+        }
         Err(error) => Ok(Attempt::Wait(format!(
             "cannot join through {through} yet: {error}. If those are not running members, start them \
              or correct `join`. {RECOVER}"
@@ -249,8 +272,10 @@ fn client(
     servers: &[String],
     limit: Duration,
 ) -> AdminClient<Network> {
+    // Only a node with `initial_cluster` has learned the cluster's id.
+    let name = if cluster.is_some() { LISTED_NODE } else { JOINING_NODE };
     // The cluster must know what this build can read, whatever its `protocol_version_max`.
-    peer_client_of(cluster, servers.to_vec(), context, "a joining node", limit)
+    peer_client_of(cluster, servers.to_vec(), context, name, limit)
         .at_most(crate::wire::PROTOCOL_VERSION)
 }
 

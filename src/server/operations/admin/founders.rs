@@ -5,10 +5,31 @@ use std::sync::atomic::Ordering;
 use super::context::AdminContext;
 use super::state::Deployment;
 use crate::core::consensus::Member;
-use crate::types::{Code, Rejection};
+use crate::types::{Code, NodeId, Rejection};
 use crate::wire::admin::AdminServiceRequest as Request;
 
+/// The name in the hello of an empty node with `join`, and of any empty node up to 0.6.0.
+pub const JOINING_NODE: &str = "a joining node";
+/// The name in the hello of an empty node with `initial_cluster`.
+pub const LISTED_NODE: &str = "a node of initial_cluster";
+
 impl AdminContext {
+    /// Refuses a node that means to found a cluster with this one, which has founded its own without it.
+    pub(super) fn check_listed(&self, peer_addr: &str) -> Result<(), Rejection> {
+        // A restored or recovered node has a later id, and waits for such nodes.
+        let is_alone = self.replica().members().iter().all(|info| info.member.id == NodeId(1));
+        if !is_alone || self.deployment().founders.iter().any(|addr| addr == peer_addr) {
+            return Ok(());
+        }
+        let message = format!(
+            "that node has founded a cluster of its own, and has no `initial_cluster` that lists \
+             {peer_addr}. Correct this node's list. To add this node to that cluster, name that node in \
+             `join` instead, or restart it with the same list"
+        );
+        Err(Rejection::new(Code::MembershipRefused, message)
+            .hint("see 'Add a node' in docs/operate/nodes.md"))
+    }
+
     /// Refuses clients while the cluster would acknowledge on too few disks.
     pub(crate) fn check_formed(&self) -> Result<(), Rejection> {
         match self.check_released() {

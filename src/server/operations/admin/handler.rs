@@ -10,6 +10,7 @@ use tarpc::context::Context;
 use super::call::Call;
 use super::context::AdminContext;
 use super::copies::DAMAGED_NODE;
+use super::founders::LISTED_NODE;
 use super::recording::Recording;
 use crate::core::access::{self, Client, Need, Principal, Visibility};
 use crate::core::consensus::ClientRoute;
@@ -162,6 +163,12 @@ impl AdminHandler {
     async fn prepare(&self, principal: &Principal, request: &mut Request) -> Result<(), Rejection> {
         let admin = &self.admin;
         let checked = match &*request {
+            Request::Join { member } if member.id.0 == 0 && self.client.name == LISTED_NODE => {
+                match admin.check_listed(&member.peer_addr) {
+                    Ok(()) => admin.check_move(member).await,
+                    refused => refused,
+                }
+            }
             Request::Join { member } => admin.check_move(member).await,
             Request::Remove { node } if self.client.name == DAMAGED_NODE => {
                 admin.check_own_removal(*node).await

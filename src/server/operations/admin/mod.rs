@@ -83,6 +83,7 @@ mod webhooks;
 pub use context::{AdminContext, LocalNode, Options};
 pub(crate) use copies::DAMAGED_NODE;
 pub(crate) use filters::unevaluated;
+pub(crate) use founders::{JOINING_NODE, LISTED_NODE};
 pub use handler::{AdminHandler, Caller};
 pub(crate) use occupant::{Occupant, OccupantProbe};
 pub use state::Deployment;
