@@ -251,6 +251,7 @@ async fn questions_travel_over_a_stream() {
 
 #[test]
 fn at_most_a_hundred_invalid_properties_are_listed() {
+    use crate::types::Level;
     for (given, listed) in [(99, 99), (101, 100)] {
         let spec = QosSpec::from_iter((0..given).map(|n| (format!("unknown_{n}"), "1".into())));
         assert_eq!(QosValidation::entries(Level::Channel, &spec).unwrap_err().len(), listed);

@@ -3,6 +3,8 @@
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
+use aqueduct_client::unstable::Room;
+
 use super::{Keys, Source};
 use crate::core::machine::{Channel, KeyedEvents, Machine, PageRecords, Slot};
 use crate::core::storage::key_index::Query;
@@ -294,6 +296,7 @@ impl<S: Source> Keys<S> {
             find(machine, channel)
                 .map(|channel| slots_of(lookup, channel, records, candidates, max))
         })?;
+        Room::reserve(slots.iter().map(|(_, slot)| slot.size as usize).sum())?;
         let keys = Vec::from_iter(slots.iter().map(|(_, slot)| slot.key()));
         let cached: Option<Vec<_>> =
             keys.iter().map(|key| self.source.cached_payload(*key).map(Ok)).collect();
