@@ -286,24 +286,29 @@ async fn answers_that_nobody_reads_take_no_more_memory_than_the_node_has() {
     // JSON takes six bytes for each of these, so that an answer is more than the kernel buffers.
     let text = node.http.header("content-type", "text/plain");
     text.send("POST", EVENTS, "\u{1}".repeat(EVENT_BYTES_MAX - 200)).await.json(200);
-    let mut streams = Vec::new();
-    for accept in ["application/json", "text/event-stream"] {
-        let head = format!(
-            "GET {EVENTS}?from=all HTTP/1.1\r\nhost: localhost\r\naccept: {accept}\r\n\r\n"
-        );
-        for _ in 0..48 {
-            let socket = TcpSocket::new_v4().unwrap();
-            socket.set_recv_buffer_size(4096).unwrap();
-            let addr = node.cluster.local.nodes[0].ready.http_addr.parse().unwrap();
-            let mut stream = socket.connect(addr).await.unwrap();
-            stream.write_all(head.as_bytes()).await.unwrap();
-            timeout(SOON, stream.read_u8()).await.unwrap().unwrap();
-            streams.push(stream);
+    let head = format!("GET {EVENTS} HTTP/1.1\r\nhost: localhost\r\n\r\n");
+    let mut unread = Vec::new();
+    loop {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(4096).unwrap();
+        let addr = node.cluster.local.nodes[0].ready.http_addr.parse().unwrap();
+        let (mut stream, mut status) = (socket.connect(addr).await.unwrap(), [0; 12]);
+        stream.write_all(head.as_bytes()).await.unwrap();
+        timeout(SOON, stream.read_exact(&mut status)).await.unwrap().unwrap();
+        if &status != b"HTTP/1.1 200" {
+            assert_eq!(&status, b"HTTP/1.1 503");
+            break;
         }
-        node.check(accept);
+        unread.push(stream);
+        assert!(unread.len() as u64 * 6 < MEMORY_MIB / 3, "unread answers are not counted");
     }
+    let reader = node.http.header("accept", "text/event-stream");
+    let followed = reader.get(&format!("{EVENTS}?from=all&max=1")).await.body;
+    let followed = String::from_utf8_lossy(&followed);
+    assert!(followed.contains("overloaded"), "{followed:.500}");
     node.http.get("/v1/channels/default").await.json(200);
-    drop(streams);
+    node.check("unread answers");
+    drop(unread);
     let listing =
         node.served(Way::Http("GET", EVENTS, "text/plain"), Bytes::new(), "identity").await;
     assert!(listing.starts_with("200 "), "{listing:.500}");
