@@ -303,6 +303,30 @@ async fn one_erasure_removes_a_key_from_sealed_pages_and_from_replays_of_them() 
 }
 
 #[tokio::test]
+async fn a_webhooks_answer_that_comes_after_the_erasure_is_neither_kept_nor_logged() {
+    let node = Node::secured("").await;
+    node.run("channel create orders").await;
+    let body: &str = mark("late-answer").leak();
+    let after = Duration::from_secs(8);
+    let receiver = Receiver::start(move |_, _| Reply { body, after, ..status(429) }).await;
+    node.job("late", &format!("--webhook {}", receiver.url)).await;
+    receiver.after(1).await;
+
+    let search = node.search(&["late"]);
+    node.erase().await;
+    let webhook = format!("{ORDERS}/proxies/late/webhook");
+    let failed = async || node.http.send("GET", &webhook, "").await.json(200)["failed"].clone();
+    assert_eq!(failed().await, 0, "the answer has come before the erasure");
+    let answered = async {
+        while failed().await == 0 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(SOON, answered).await.expect("the answer comes");
+    search.finds_nothing().await;
+}
+
+#[tokio::test]
 async fn an_erased_key_stays_neither_at_an_idle_proxy_nor_in_the_records_of_refusals() {
     let node = Node::secured("").await;
     node.run("channel create orders --qos index_keys=true,deletion_protection=true").await;

@@ -24,6 +24,7 @@ pub(super) trait ClusterState: Send + Sync {
     fn time(&self) -> Timestamp;
     /// The attempts that the log has recorded for an event.
     fn recorded_attempts(&self, proxy: ProxyId, seq: Seq) -> u32;
+    fn is_pending(&self, proxy: ProxyId, seq: Seq) -> bool;
     /// The earlier cluster that accepted an event, if this one was restored since.
     fn predecessor(&self, channel: ChannelId, seq: Seq) -> Option<ClusterId>;
     /// An event with the log's time, if its deliveries have another. Its id must outlast `set-time`.
@@ -44,6 +45,10 @@ impl<C: Cluster> ClusterState for C {
 
     fn recorded_attempts(&self, proxy: ProxyId, seq: Seq) -> u32 {
         self.read_pair(|machines| machines.attempts(proxy, seq))
+    }
+
+    fn is_pending(&self, proxy: ProxyId, seq: Seq) -> bool {
+        self.read_pair(|machines| machines.is_pending(proxy, seq))
     }
 
     fn predecessor(&self, channel: ChannelId, seq: Seq) -> Option<ClusterId> {

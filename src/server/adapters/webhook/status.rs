@@ -147,6 +147,15 @@ impl Record {
         }
     }
 
+    /// Deletes the texts of the answers to an event that is no longer pending.
+    pub fn delete_texts_of(&mut self, seq: Seq) {
+        self.forget(seq);
+        let latest = [&mut self.status.last_answer, &mut self.status.last_failure];
+        for answer in latest.into_iter().flatten().filter(|answer| answer.seq == seq) {
+            answer.text = "the text was not kept, because its event is no longer pending".into();
+        }
+    }
+
     pub fn forget(&mut self, seq: Seq) {
         self.failures.remove(&seq);
     }

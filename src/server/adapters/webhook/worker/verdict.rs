@@ -24,7 +24,12 @@ impl Worker {
         let (at, seq) = (self.context.state.time(), message.seq);
         let reason = if kind == Kind::Accepted { String::new() } else { text.clone() };
         let answer = Answer { at, seq, status, text, took_ms: took.as_millis() as u64 };
-        match self.verdict(kind, &message, answer) {
+        let verdict = self.verdict(kind, &message, answer);
+        // The event may have been erased while its request was open. A later erasure finds the text itself.
+        if kind != Kind::Accepted && !self.context.state.is_pending(self.plan.proxy, seq) {
+            self.record.lock().delete_texts_of(seq);
+        }
+        match verdict {
             Some(Verdict::Nack { delay_ms }) => {
                 settler.fail(seq, Duration::from_millis(delay_ms), &reason).await?;
             }
@@ -93,13 +98,15 @@ impl Worker {
             _ if waits => (State::Waiting, None),
             _ => (State::Failing, None),
         };
-        let (channel, proxy, answer) = (&self.plan.channel, &self.plan.name, &outcome.text);
+        // An answer's body can quote an event, and no erasure reaches the log.
+        let answer = || outcome.status.map_or(outcome.text.clone(), |it| format!("HTTP {it}"));
+        let (channel, proxy) = (&self.plan.channel, &self.plan.name);
         // With a wider window a pull may be open.
         if self.pace.window() < window {
             self.is_leaving = true;
-            warn!(%channel, %proxy, %answer, "a webhook slows down");
+            warn!(%channel, %proxy, answer = %answer(), "a webhook slows down");
         } else if window == 1 && outcome.kind == Kind::Accepted {
-            info!(%channel, %proxy, %answer, "a webhook delivers again");
+            info!(%channel, %proxy, answer = %answer(), "a webhook delivers again");
         }
         self.health = health;
         let end = |pause: std::time::Duration| {
