@@ -12,6 +12,7 @@
 
 pub mod archiver;
 mod base;
+mod choice;
 mod http;
 mod inventory;
 mod object;

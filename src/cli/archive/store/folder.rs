@@ -1,40 +1,31 @@
-//! Reads and writes the objects of an archive, and explains why a store refuses.
+//! Reads and writes the objects of one cluster.
 
-use std::error::Error;
-use std::io::{self, ErrorKind};
-use std::sync::Arc;
+use std::io;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use object_store::client::HttpError;
-use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, RetryError};
+use object_store::{ObjectStore, ObjectStoreExt};
 use rustix::io::Errno;
 
-use super::object::{BASES, BaseId, FILES, LOG, Object, PLANS, Piece};
-use super::url::Url;
-use super::{failure, http, s3};
+use super::explain::causes;
+use super::{Store, is_added_by_system};
+use crate::archive::failure;
+use crate::archive::object::{BASES, BaseId, FILES, LOG, Object, PLANS, Piece};
+use crate::archive::url::Url;
 use crate::server::env::private;
 use crate::server::offline::{ArchivedBase, ArchivedLog, OfflineError};
 use crate::support::exit::Failure;
 use crate::support::output;
-use crate::transport::TlsError;
-use crate::types::{ClusterId, advice};
+use crate::types::ClusterId;
 
 /// The objects that are fetched at once.
 const FETCHED_AT_ONCE: usize = 16;
 /// How long a read is repeated. A restore of hours should outlast a short outage of the store.
 const READ_PATIENCE: Duration = Duration::from_secs(180);
 const READ_PAUSE: Duration = Duration::from_secs(2);
-
-/// The errors of the type `T` that have led to `error`.
-fn causes<T: Error + 'static>(error: &object_store::Error) -> impl Iterator<Item = &T> {
-    std::iter::successors(error.source(), |&cause| cause.source())
-        .filter_map(|cause| cause.downcast_ref())
-}
 
 /// Why an object cannot be used.
 #[derive(Debug)]
@@ -63,198 +54,6 @@ impl From<Fault> for Failure {
             Fault::Failed(failure) => failure,
         }
     }
-}
-
-/// The place of an archive, which has a folder for each cluster.
-#[derive(Clone)]
-pub struct Store {
-    pub url: Url,
-    objects: Arc<dyn ObjectStore>,
-    prefix: Path,
-}
-
-/// What is directly in that place.
-#[derive(Default)]
-pub struct Top {
-    pub clusters: Vec<ClusterId>,
-    pub foreign: Vec<String>,
-}
-
-impl Store {
-    /// Like [`Store::open`], and creates a missing directory.
-    pub fn create(url: &Url, uses_cloud_credentials: bool) -> Result<Store, Failure> {
-        if let Url::Directory(path) = url {
-            private::create_dir(path).map_err(|error| {
-                let message = format!("cannot create the directory {}: {error}", path.display());
-                failure(message, "check the path and its permissions")
-            })?;
-        }
-        Store::open(url, uses_cloud_credentials)
-    }
-
-    pub fn open(url: &Url, uses_cloud_credentials: bool) -> Result<Store, Failure> {
-        let invalid = |error| {
-            failure(format!("cannot open {url}: {error}"), "check the URL and the AWS_ variables")
-        };
-        match url {
-            Url::Directory(path) => {
-                std::fs::read_dir(path).map_err(|error| Failure::unreadable(path, &error))?;
-                let objects = LocalFileSystem::new_with_prefix(path).map_err(invalid)?;
-                Ok(Store::over(url, Arc::new(objects.with_fsync(true))))
-            }
-            Url::Bucket { bucket, .. } => {
-                let texts = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-                    (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned())
-                };
-                let builder = s3::builder(
-                    bucket,
-                    &mut std::env::vars_os().map(texts),
-                    uses_cloud_credentials,
-                )?;
-                Ok(Store::over(url, Arc::new(builder.build().map_err(invalid)?)))
-            }
-        }
-    }
-
-    pub(super) fn over(url: &Url, objects: Arc<dyn ObjectStore>) -> Store {
-        let prefix = match url {
-            Url::Directory(_) => Path::default(),
-            Url::Bucket { prefix, .. } => Path::parse(prefix).unwrap_or_default(),
-        };
-        Store { url: url.clone(), objects, prefix }
-    }
-
-    pub async fn top(&self) -> Result<Top, Failure> {
-        let listed = self.objects.list_with_delimiter(Some(&self.prefix)).await;
-        let listed = listed.map_err(|error| self.explain("list", &error))?;
-        let mut top = Top::default();
-        for name in listed.common_prefixes.iter().filter_map(Path::filename) {
-            match ClusterId::try_from(name.to_string()) {
-                Ok(cluster) if cluster.to_string() == name => top.clusters.push(cluster),
-                _ => top.foreign.push(name.into()),
-            }
-        }
-        // Some consoles store a folder as an empty object of its name.
-        let files = listed.objects.iter().filter(|object| object.location != self.prefix);
-        top.foreign
-            .extend(files.filter_map(|object| Some(object.location.filename()?.to_string())));
-        top.foreign.retain(|name| !is_added_by_system(name));
-        Ok(top)
-    }
-
-    pub fn folder(&self, cluster: ClusterId) -> Folder {
-        Folder { store: self.clone(), cluster }
-    }
-
-    /// The folder of that cluster, or else the only one.
-    pub async fn choose(&self, cluster: Option<ClusterId>) -> Result<Folder, Failure> {
-        let Top { clusters, foreign } = self.top().await?;
-        let url = &self.url;
-        match (cluster, &clusters[..]) {
-            (_, []) if foreign.iter().any(|name| name == BASES) => Err(failure(
-                format!("{url} is the folder of one cluster inside an archive"),
-                "leave out the last part of the URL",
-            )),
-            (_, []) => {
-                let other =
-                    foreign.first().map(|name| format!(", but other files such as '{name}'"));
-                let message = format!("{url} has no archive{}", other.unwrap_or_default());
-                Err(failure(
-                    message,
-                    concat!("check the URL; ", advice!(archive_run), " begins an archive"),
-                ))
-            }
-            (None, [only]) => Ok(self.folder(*only)),
-            (Some(cluster), _) if clusters.contains(&cluster) => Ok(self.folder(cluster)),
-            _ => {
-                let message = match cluster {
-                    Some(cluster) => format!("{url} has no archive of cluster {cluster}"),
-                    None => format!("{url} has the archives of {} clusters", clusters.len()),
-                };
-                let mut lines =
-                    vec!["choose one; each restore makes a cluster with a new id:".to_string()];
-                for cluster in clusters {
-                    lines.push(format!(
-                        "--cluster {cluster}  ({})",
-                        self.folder(cluster).age().await?
-                    ));
-                }
-                Err(Failure::usage(message).hint(lines.join("\n")))
-            }
-        }
-    }
-
-    /// Only what may pass by itself is `retryable`.
-    fn explain(&self, action: &str, error: &object_store::Error) -> Failure {
-        let request = causes::<RetryError>(error).next();
-        let (status, body) = request.map_or((None, None), |it| (it.status(), it.body()));
-        let code = body.map(http::error_code);
-        let unsent = causes::<HttpError>(error).next();
-        let cause = match (status, unsent) {
-            (Some(status), _) => format!("{status}: {}", body.unwrap_or_default()),
-            (None, Some(unsent)) => unsent.to_string(),
-            (None, None) => error.to_string(),
-        };
-        // `object_store` gives neither for a redirect without a location, which is S3's for another region.
-        let is_moved = request.is_some() && status.is_none() && unsent.is_none();
-        let tls = causes::<io::Error>(error).find_map(TlsError::of);
-        let is_forbidden = causes::<io::Error>(error).any(|error| {
-            matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
-        });
-        let url = &self.url;
-        let (message, hint) = match url {
-            Url::Bucket { bucket, .. } if code == Some("NoSuchBucket") => (
-                format!("the bucket '{bucket}' does not exist"),
-                "create it, or correct its name or AWS_ENDPOINT_URL",
-            ),
-            Url::Bucket { .. } if is_moved || code == Some("AuthorizationHeaderMalformed") => (
-                format!("{url} is in another region: {cause}"),
-                "set AWS_REGION to the bucket's region",
-            ),
-            Url::Bucket { .. } if status.is_some_and(|it| matches!(it.as_u16(), 401 | 403)) => (
-                format!("the store does not let these keys {action} {url}: {cause}"),
-                "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, their rights on the bucket, and this machine's clock",
-            ),
-            // The hint of that error is about a cluster's certificate.
-            Url::Bucket { .. } if tls.is_some_and(TlsError::is_unknown_issuer) => (
-                format!("cannot {action} {url}: {}", tls.map_or(&cause, |tls| &tls.message)),
-                "set SSL_CERT_FILE to a file with the certificate of the CA that issued it",
-            ),
-            Url::Directory(_) if is_forbidden => (
-                format!("cannot {action} {url}: {cause}"),
-                "check the owner and the permissions of the directory",
-            ),
-            Url::Directory(_) => {
-                let message = format!("cannot {action} {url}: {cause}");
-                return Failure {
-                    retryable: true,
-                    ..failure(message, "check that disk and its free space")
-                };
-            }
-            Url::Bucket { .. } => {
-                let message = format!("cannot {action} {url}: {cause}");
-                return Failure {
-                    retryable: true,
-                    ..failure(message, "check AWS_ENDPOINT_URL, the network and the store")
-                };
-            }
-        };
-        failure(message, hint)
-    }
-}
-
-/// Whether a file system or a file manager puts this name into directories.
-fn is_added_by_system(name: &str) -> bool {
-    name.starts_with('.') || ["lost+found", "Thumbs.db", "desktop.ini"].contains(&name)
-}
-
-/// The refusal to write or delete beside files that somebody else has put there.
-pub fn refuse_foreign(url: &Url, foreign: &[String]) -> Result<(), Failure> {
-    let Some(name) = foreign.first() else { return Ok(()) };
-    Err(failure(
-        format!("{url} has files that belong to no archive, such as '{name}'; nothing was changed"),
-        "give the archive an empty directory or prefix of its own, or move those files away",
-    ))
 }
 
 /// The objects of one cluster.
@@ -328,7 +127,7 @@ impl Folder {
     }
 
     /// When its newest base was written, in words.
-    async fn age(&self) -> Result<String, Failure> {
+    pub async fn age(&self) -> Result<String, Failure> {
         let bases: Vec<_> = (self.store.objects.list(Some(&self.path(BASES))).try_collect().await)
             .map_err(|error| self.store.explain("list", &error))?;
         let newest =
