@@ -12,12 +12,13 @@ use serde::Serialize;
 use tokio::time::{sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
+use super::encryption::Keys;
 use super::inventory::{Base, Inventory};
 use super::object::{Object, Piece};
 use super::reader::Reader;
 use super::store::{Fault, Folder, Store, refuse_foreign};
 use super::url::Url;
-use super::{base, date_text, failure};
+use super::{base, date_text, failure, key_use};
 use crate::args::Common;
 use crate::server::offline::{ArchivedLog, LogTime};
 use crate::support::connect::{self, Admin};
@@ -53,6 +54,9 @@ const CLOCK_DIFFERENCE_MAX_MS: u64 = 10_000;
 pub struct Settings {
     pub url: Url,
     pub uses_cloud_credentials: bool,
+    pub keys: Keys,
+    /// Whether a new bucket may go without a key.
+    pub allows_clear: bool,
     pub keep_ms: Option<u64>,
     pub base_every_ms: u64,
     /// Whether it ends after one base, and at the first failure.
@@ -75,7 +79,8 @@ pub async fn run(
     settings: &Settings,
     shutdown: &mut Shutdown,
 ) -> Result<Option<Taken>, Failure> {
-    let store = Store::create(&settings.url, settings.uses_cloud_credentials)?;
+    let store = Store::create(&settings.url, settings.uses_cloud_credentials)?
+        .with_keys(settings.keys.clone());
     let has_written = Cell::new(false);
     loop {
         let starting = async {
@@ -183,9 +188,10 @@ impl<'a> Archiver<'a> {
         let (leader, cluster) = connect::admin_at_leader(common).await?;
         warn_of_clock(&read_log(&leader, None).await?.log.until);
         let folder = store.folder(cluster);
-        folder.make_private()?;
         let inventory = Inventory::read_recent(&folder).await?;
         check(&inventory.foreign)?;
+        key_use::check_writer(&folder, &inventory, &top.clusters, settings.allows_clear).await?;
+        folder.make_private()?;
         if top.clusters.iter().any(|other| *other != cluster) {
             warn!(target: LOG_TARGET, "the archive also has the folders of other clusters, which are never pruned");
         }
@@ -341,6 +347,9 @@ impl<'a> Archiver<'a> {
             let Some((base, last)) = base.zip(self.reached.borrow().last) else { continue };
             // If the store is down, copying the log fails too, and says so.
             let Ok(inventory) = Inventory::read_from(&self.folder, base).await else { continue };
+            if key_use::refuse_mixing(&self.folder, &inventory).is_err() {
+                return;
+            }
             if inventory.route(last.index.max(base.index)).is_none() {
                 warn!(
                     target: LOG_TARGET,
@@ -393,8 +402,10 @@ impl<'a> Archiver<'a> {
     fn is_base_due(&self) -> bool {
         let reached = self.reached.borrow();
         let Some(now) = &reached.until else { return false };
-        let is_old =
-            |base: &Base| now.time.millis_since(base.taken.time) >= self.settings.base_every_ms;
+        let is_old = |base: &Base| {
+            now.time.millis_since(base.taken.time) >= self.settings.base_every_ms
+                || base.key != self.settings.keys.writing()
+        };
         self.settings.is_once || reached.usable_base().is_none_or(is_old)
     }
 

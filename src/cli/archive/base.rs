@@ -61,9 +61,7 @@ pub async fn send(
 /// Makes a base count, if a listing shows all its files.
 pub async fn complete(folder: &Folder, base: &ArchivedBase) -> Result<(), Failure> {
     let stored = list_files(folder).await?;
-    if let Some(file) =
-        base.head.files.iter().map(Object::of_file).find(|file| !stored.has_file(file))
-    {
+    if let Some(file) = folder.files(base).into_iter().find(|file| !stored.has_file(file)) {
         let message = format!("{} was sent, but is not in the store", folder.name(&file));
         return Err(Failure {
             retryable: true,
@@ -84,8 +82,7 @@ async fn list_files(folder: &Folder) -> Result<Inventory, Failure> {
 
 async fn warn_of_missing(folder: &Folder, stored: &Inventory, previous: &Base) {
     let Ok(base) = folder.get_base(&Object::Base(previous.id)).await else { return };
-    let missing =
-        base.head.files.iter().filter(|file| !stored.has_file(&Object::of_file(file))).count();
+    let missing = folder.files(&base).iter().filter(|file| !stored.has_file(file)).count();
     if missing > 0 {
         warn!(
             target: LOG_TARGET,
@@ -111,7 +108,8 @@ impl Upload<'_> {
     async fn run(&mut self, stored: &Inventory) -> Result<Option<ArchivedBase>, Failure> {
         let head = backups::head(self.admin, self.id).await?;
         let taken = read_log(self.admin, None).await?.log.until;
-        let base = ArchivedBase { log_after: head.last_index, head, taken };
+        let key = self.folder.store.keys.writing().map(|key| key.0);
+        let base = ArchivedBase { log_after: head.last_index, head, taken, key };
         let (admin, id) = (self.admin, self.id);
         let began = Instant::now();
         let watch = async {
@@ -149,25 +147,29 @@ impl Upload<'_> {
             let _ = self.folder.delete(&[Object::Plan(earlier)]).await;
         }
         let missing =
-            base.head.files.iter().filter(|file| !stored.has_file(&Object::of_file(file)));
+            base.head.files.iter().filter(|file| !stored.has_file(&self.folder.file(base, file)));
         let (pages, others): (Vec<_>, Vec<_>) =
             missing.partition(|file| file.name.starts_with("page-"));
         let bytes: u64 = pages.iter().chain(&others).map(|file| file.len).sum();
         info!(target: LOG_TARGET, index = id.index, node = id.node, bytes, "sending the new files of a base");
         let mut in_time = pages.iter().copied().take_while(|_| began.elapsed() < PINNED_MAX);
-        if self.send(&mut in_time).await? < pages.len() {
+        if self.send(base, &mut in_time).await? < pages.len() {
             return Ok(false);
         }
-        self.send(&mut others.into_iter()).await.map(|_| true)
+        self.send(base, &mut others.into_iter()).await.map(|_| true)
     }
 
     /// Returns the number of files. The node is asked for one at a time, because it encodes one at a time.
-    async fn send(&mut self, files: &mut dyn Iterator<Item = &FileInfo>) -> Result<usize, Failure> {
+    async fn send(
+        &mut self,
+        base: &ArchivedBase,
+        files: &mut dyn Iterator<Item = &FileInfo>,
+    ) -> Result<usize, Failure> {
         let (admin, folder, id) = (self.admin, self.folder, self.id);
         let downloaded = stream::iter(files).then(async |file| {
             let bytes = download(admin, id, file).await?;
             Ok::<_, Failure>(async move {
-                folder.put(&Object::of_file(file), bytes).await.map(|()| file.len)
+                folder.put(&folder.file(base, file), bytes).await.map(|()| file.len)
             })
         });
         let mut sent = std::pin::pin!(downloaded.try_buffer_unordered(SENT_AT_ONCE - 1));

@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 
 use futures::TryStreamExt;
 
-use super::object::{BASES, BaseId, FILES, LOG, Object, PLANS, Piece};
+use super::encryption::{HEAD_BYTES, WRONG_KEY};
+use super::object::{BASES, BaseId, FILES, KeyId, LOG, Object, PLANS, Piece};
 use super::store::{Fault, Folder};
 use crate::server::offline::{ArchivedBase, ArchivedLog, LogTime};
 use crate::support::exit::Failure;
@@ -18,6 +19,7 @@ pub struct Base {
     pub taken: LogTime,
     pub log_after: u64,
     pub bytes: u64,
+    pub key: Option<KeyId>,
     /// The files that the store lacks: one of them, and their number.
     pub lacks: Option<(Object, usize)>,
 }
@@ -30,6 +32,7 @@ impl Base {
             taken: base.taken.clone(),
             log_after: base.log_after,
             bytes: base.head.bytes(),
+            key: base.key.map(KeyId),
             lacks: None,
         }
     }
@@ -45,6 +48,8 @@ pub struct Inventory {
     pub bases: Vec<Base>,
     /// The objects that were found missing or wrong, and are left out above.
     pub damaged: BTreeMap<Object, String>,
+    /// Why each of the bases that the key file does not open is left out above.
+    pub locked: Vec<String>,
     pub foreign: Vec<String>,
 }
 
@@ -117,10 +122,11 @@ impl Inventory {
 
     async fn read_bases(&mut self, folder: &Folder) -> Result<(), Failure> {
         self.bases.clear();
+        let mut locked = Vec::new();
         for object in self.records.keys().filter(|object| matches!(object, Object::Base(_))) {
             match folder.get_base(object).await {
                 Ok(base) => {
-                    let files = base.head.files.iter().map(Object::of_file);
+                    let files = folder.files(&base).into_iter();
                     let mut lacking = files.filter(|file| !self.has_file(file));
                     let lacks = lacking.next().map(|first| (first, 1 + lacking.count()));
                     self.bases.push(Base { lacks, ..Base::of(&base) });
@@ -130,15 +136,19 @@ impl Inventory {
                     self.damaged.insert(object, why);
                 }
                 Err(Fault::Damaged(..)) => {}
+                // The loss of an old key must not cost the bases of a newer one.
+                Err(Fault::Failed(failure)) if failure.code == WRONG_KEY => locked.push(failure),
                 Err(Fault::Failed(failure)) => return Err(failure),
             }
         }
-        Ok(())
+        self.locked = locked.iter().map(|failure| failure.message.clone()).collect();
+        locked.pop().filter(|_| self.bases.is_empty()).map_or(Ok(()), Err)
     }
 
     /// Whether a file is there with its whole length.
     pub fn has_file(&self, file: &Object) -> bool {
-        matches!(file, Object::File { len, .. } if self.files.get(file) == Some(len))
+        let Object::File { len, key, .. } = file else { return false };
+        self.files.get(file) == Some(&len.saturating_add(key.map_or(0, |_| HEAD_BYTES as u64)))
     }
 
     /// Goes on without an object.
@@ -249,7 +259,15 @@ mod tests {
         let base = |&(index, is_whole): &(u64, bool)| {
             let id = BaseId { index, node: 1 };
             let lacks = (!is_whole).then_some((Object::Base(id), 1));
-            Base { id, term: 1, taken: LogTime::default(), log_after: 0, bytes: 0, lacks }
+            Base {
+                id,
+                term: 1,
+                taken: LogTime::default(),
+                log_after: 0,
+                bytes: 0,
+                key: None,
+                lacks,
+            }
         };
         let mut bases = Vec::from_iter(bases.iter().map(base));
         bases.sort_by_key(|base| base.id);

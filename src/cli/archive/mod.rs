@@ -1,7 +1,7 @@
 //! Archives: bases and the log of a cluster, in a directory or an S3 bucket.
 //!
 //! ```text
-//! URL/CLUSTER/files/NAME-LENGTH-CRC   a snapshot, segment or page file
+//! URL/CLUSTER/files/NAME-LENGTH-CRC   a snapshot, segment or page file; .KEY follows if it is encrypted
 //!             plans/INDEX-NODE        a base whose files are being sent
 //!             bases/INDEX-NODE        a base of which a listing has shown all files
 //!             log/FIRST-LAST          consecutive log entries
@@ -13,8 +13,10 @@
 pub mod archiver;
 mod base;
 mod choice;
+pub mod encryption;
 mod http;
 mod inventory;
+pub mod key_use;
 mod object;
 mod progress;
 pub mod prune;

@@ -85,8 +85,8 @@ impl Reader {
                     plans.insert(object, size);
                 }
                 Ok(base) => {
-                    for file in &base.head.files {
-                        files.remove(&Object::of_file(file));
+                    for file in self.folder.files(&base) {
+                        files.remove(&file);
                     }
                 }
                 Err(Fault::Damaged(..)) if matches!(object, Object::Plan(id) if id.index < first_index) =>

@@ -3,6 +3,7 @@
 use futures::TryStreamExt;
 use serde::Serialize;
 
+use super::encryption::Keys;
 use super::inventory::{Base, Inventory};
 use super::object::{Object, Piece};
 use super::progress::Progress;
@@ -51,8 +52,10 @@ impl Reader {
         url: &Url,
         cluster: Option<ClusterId>,
         uses_cloud_credentials: bool,
+        keys: Keys,
     ) -> Result<Reader, Failure> {
-        Reader::of(Store::open(url, uses_cloud_credentials)?.choose(cluster).await?).await
+        Reader::of(Store::open(url, uses_cloud_credentials)?.with_keys(keys).choose(cluster).await?)
+            .await
     }
 
     pub(super) async fn of(folder: Folder) -> Result<Reader, Failure> {
@@ -258,7 +261,13 @@ impl Reader {
                 )
             })
         });
-        self.inventory.damaged.values().cloned().chain(lacking).collect()
+        self.inventory
+            .locked
+            .iter()
+            .chain(self.inventory.damaged.values())
+            .cloned()
+            .chain(lacking)
+            .collect()
     }
 
     pub(super) fn missing_log(&self, first: u64, last: u64) -> String {
@@ -273,12 +282,15 @@ impl Reader {
     /// The state of a base, for which only its snapshot is read.
     pub(super) async fn state_of(&self, base: &Base) -> Result<ArchiveReplay, Fault> {
         let record = Object::Base(base.id);
-        let files = self.folder.get_base(&record).await?.head.files;
-        let Some(file) = files.iter().find(|file| is_snapshot(&file.name)) else {
+        let stored = self.folder.get_base(&record).await?;
+        let Some(file) = stored.head.files.iter().find(|file| is_snapshot(&file.name)) else {
             let why = format!("{} lists no snapshot", self.folder.name(&record));
             return Err(Fault::Damaged(record, why));
         };
-        Ok(ArchiveReplay::of_snapshot(&file.name, self.folder.get(&Object::of_file(file)).await?)?)
+        Ok(ArchiveReplay::of_snapshot(
+            &file.name,
+            self.folder.get(&self.folder.file(&stored, file)).await?,
+        )?)
     }
 
     /// Passes these pieces to `apply`, in their order.

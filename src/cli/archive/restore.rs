@@ -29,8 +29,8 @@ impl Reader {
     async fn try_restore(&self, until: Until, dir: &Path) -> Result<Restoring, Fault> {
         let index = self.index_of(until).await?;
         let (base, pieces) = self.inventory.route(index).ok_or_else(|| self.refusal(until))?;
-        let head = self.folder.get_base(&Object::Base(base.id)).await?.head;
-        let files = head.files.iter().map(Object::of_file).collect();
+        let record = self.folder.get_base(&Object::Base(base.id)).await?;
+        let (files, head) = (self.folder.files(&record), record.head);
         let mut installing = Installing::begin(head, dir)?;
         let mut progress = Progress::new(base.bytes + self.bytes_of(&pieces));
         let mut files = self.folder.get_all(files);

@@ -49,6 +49,16 @@ pub fn builder(
     Ok(builder.with_bucket_name(bucket).with_http_connector(super::http::Client::default()))
 }
 
+/// Whether the store is on this machine, by the text of its address.
+pub fn is_on_loopback() -> bool {
+    let set = |name: &&str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
+    let is_local = |endpoint: String| {
+        let uri = endpoint.trim().parse::<hyper::Uri>().unwrap_or_default();
+        uri.host().is_some_and(|host| parse::is_loopback(&format!("{host}:1")))
+    };
+    ENDPOINTS.iter().find_map(set).is_some_and(is_local)
+}
+
 fn check_endpoint(variables: &BTreeMap<String, String>) -> Result<(), Failure> {
     let found = ENDPOINTS.iter().find_map(|name| Some((name, variables.get(*name)?)));
     let Some((name, endpoint)) = found else { return Ok(()) };

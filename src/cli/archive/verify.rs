@@ -75,8 +75,8 @@ impl Reader {
         let pieces: BTreeSet<_> = replays.iter().flat_map(pieces_of).collect();
         let mut unread = BTreeSet::new();
         for base in &bases {
-            let files = self.folder.get_base(&Object::Base(base.id)).await?.head.files;
-            unread.extend(files.iter().map(Object::of_file).filter(|file| !read.contains(file)));
+            let files = self.folder.files(&self.folder.get_base(&Object::Base(base.id)).await?);
+            unread.extend(files.into_iter().filter(|file| !read.contains(file)));
         }
         let file_bytes: u64 = unread.iter().filter_map(|file| self.inventory.files.get(file)).sum();
         let others = Vec::from_iter(

@@ -1,5 +1,7 @@
 //! Arguments of `archive`, and those of `restore` that are about an archive.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 
 use crate::archive::reader::Until;
@@ -8,13 +10,18 @@ use crate::types::{ClusterId, Start, parse};
 
 #[derive(Debug, Subcommand)]
 pub enum Archive {
+    /// Write a new key, with which `archive run --key-file` encrypts an archive
+    Keygen {
+        /// File to create, which only its owner can read. `-` writes to stdout.
+        file: PathBuf,
+    },
     /// Keep an archive current: copy the log each second, and take a base every six hours
     #[command(after_help = "Examples:
   aqueduct archive run file:///mnt/backups/aqueduct --keep 7d
   AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=... AWS_REGION=eu-west-1 \\
-      aqueduct archive run s3://backups/aqueduct --keep 7d")]
+      aqueduct archive run s3://backups/aqueduct --key-file archive.key --keep 7d")]
     Run(ArchiveRun),
-    /// Show the periods that can be restored
+    /// Show the periods that can be restored, and the keys that are still needed
     Show {
         #[command(flatten)]
         place: ArchivePlace,
@@ -54,6 +61,13 @@ pub struct ArchiveRun {
     /// file:///DIR or s3://BUCKET/PREFIX. A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
     /// and AWS_REGION or AWS_ENDPOINT_URL.
     pub url: String,
+    /// Encrypt with the first key in this file, which `archive keygen` writes. Further keys open older
+    /// objects. An archive that was begun without a key takes none.
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+    /// Begin an archive in a bucket without a key, although it gets all events and secrets.
+    #[arg(long, conflicts_with = "key_file")]
+    pub no_encryption: bool,
     /// Delete what only moments older than this need (7d, 36h) [default: delete nothing].
     #[arg(long, value_name = "DURATION", value_parser = age)]
     pub keep: Option<u64>,
@@ -75,6 +89,9 @@ pub struct ArchivePlace {
     /// The cluster's id, if the archive has several clusters.
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     pub cluster: Option<ClusterId>,
+    /// File with the keys of an encrypted archive.
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
     /// Without keys in the environment, ask the cloud for those of this machine's or pod's role.
     #[arg(long)]
     pub cloud_credentials: bool,

@@ -77,6 +77,9 @@ pub struct Restore {
     /// The cluster's id, if the archive has several clusters.
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     pub cluster: Option<ClusterId>,
+    /// File with the keys of an encrypted archive.
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
     /// Without keys in the environment, ask the cloud for those of this machine's or pod's role.
     #[arg(long)]
     pub cloud_credentials: bool,

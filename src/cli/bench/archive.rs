@@ -22,6 +22,7 @@ use super::pipeline;
 use super::publish::open;
 use super::ratios::{BODY_BYTES, Comparison, Plan, against_limit, expect, millis};
 use super::steady::SteadyLoad;
+use crate::archive::encryption::Keys;
 use crate::archive::reader::Reader;
 use crate::archive::url::Url;
 use crate::args::{ArchiveRow, BenchArchive, Common};
@@ -211,7 +212,8 @@ impl Site {
                 return Err(anyhow!("the archiver has ended with {status}").into());
             }
             // It cannot be opened before the archiver has written to it.
-            let periods = Reader::open(&url, None, false).await.map(|reader| reader.periods);
+            let periods =
+                Reader::open(&url, None, false, Keys::default()).await.map(|reader| reader.periods);
             match periods.as_deref() {
                 Ok([period]) if period.last_index >= applied => return Ok(()),
                 Ok([_, _, ..]) => return Err(anyhow!("the archive has a gap").into()),

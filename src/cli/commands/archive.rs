@@ -1,9 +1,14 @@
 //! `archive`: keeps a continuous archive, and shows, checks and prunes one.
 
+use std::io::Write;
+use std::path::Path;
+
 use serde_json::json;
 
 use crate::archive::archiver::{self, Settings};
 use crate::archive::date_text;
+use crate::archive::encryption::{self, Keys};
+use crate::archive::key_use::KeyUse;
 use crate::archive::reader::Reader;
 use crate::archive::removals::{AROUND_MS, REMOVALS_MAX, Removal};
 use crate::archive::url::Url;
@@ -17,6 +22,7 @@ use crate::support::output::{self, escape};
 /// Runs an `archive` command.
 pub async fn run(common: &Common, command: &Archive) -> Result<Exit, Failure> {
     match command {
+        Archive::Keygen { file } => keygen(common, file)?,
         Archive::Run(flags) => archive(common, flags).await?,
         Archive::Show { place, around } => show(common, open(place).await?, *around).await?,
         Archive::Verify { place, full } => return verify(common, open(place).await?, *full).await,
@@ -38,13 +44,32 @@ pub async fn run(common: &Common, command: &Archive) -> Result<Exit, Failure> {
 }
 
 async fn open(place: &ArchivePlace) -> Result<Reader, Failure> {
-    Reader::open(&Url::parse(&place.url)?, place.cluster, place.cloud_credentials).await
+    let keys = Keys::read(place.key_file.as_deref())?;
+    Reader::open(&Url::parse(&place.url)?, place.cluster, place.cloud_credentials, keys).await
+}
+
+fn keygen(common: &Common, file: &Path) -> Result<(), Failure> {
+    let (id, text) = encryption::generate()?;
+    if file == Path::new("-") {
+        return Ok(std::io::stdout().write_all(text.as_bytes())?);
+    }
+    encryption::save(file, &text)?;
+    let file = file.to_string_lossy();
+    output::result(common.output, &json!({"file": file, "id": id.to_string()}), |_| {
+        format!(
+            "wrote the key {id} to {}. Keep a copy away from the site, because nothing can be restored without it",
+            escape(&file)
+        )
+    });
+    Ok(())
 }
 
 async fn archive(common: &Common, flags: &ArchiveRun) -> Result<(), Failure> {
     let settings = Settings {
         url: Url::parse(&flags.url)?,
         uses_cloud_credentials: flags.cloud_credentials,
+        keys: Keys::read(flags.key_file.as_deref())?,
+        allows_clear: flags.no_encryption,
         keep_ms: flags.keep,
         base_every_ms: flags.base_every,
         is_once: flags.once,
@@ -106,7 +131,9 @@ async fn show(common: &Common, mut reader: Reader, around: Option<u64>) -> Resul
         Some(date_ms) => Some(reader.removals_around(date_ms).await?),
         None => None,
     };
+    let keys = reader.keys().await?;
     let mut document = document(&reader);
+    document["keys"] = json!(keys);
     document["problems"] = json!(reader.defects());
     if let Some(removals) = &removals {
         document["removals"] = json!(removals);
@@ -116,7 +143,12 @@ async fn show(common: &Common, mut reader: Reader, around: Option<u64>) -> Resul
             .as_deref()
             .zip(around)
             .map(|(removals, around)| removals_text(removals, around));
-        format!("{}\n\n{}", periods_text(&reader), listed.unwrap_or_default())
+        format!(
+            "{}\n\n{}\n\n{}",
+            periods_text(&reader),
+            keys_text(&keys),
+            listed.unwrap_or_default()
+        )
     });
     reader.defects().iter().for_each(|defect| output::warn(defect, ""));
     if removals.is_some_and(|removals| removals.len() >= REMOVALS_MAX) {
@@ -126,6 +158,22 @@ async fn show(common: &Common, mut reader: Reader, around: Option<u64>) -> Resul
         );
     }
     Ok(())
+}
+
+fn keys_text(keys: &[KeyUse]) -> String {
+    if keys.is_empty() {
+        return "The archive is not encrypted.".into();
+    }
+    let mut table = output::table(&["key", "state"]);
+    for key in keys {
+        let state = match (key.needed, key.in_key_file) {
+            (true, true) => "needed",
+            (true, false) => "needed, but not in the key file",
+            (false, _) => "no longer needed",
+        };
+        table.add_row([key.id.as_str(), state]);
+    }
+    table.to_string()
 }
 
 fn removals_text(removals: &[Removal], around: u64) -> String {
@@ -150,6 +198,7 @@ fn removals_text(removals: &[Removal], around: u64) -> String {
 }
 
 async fn verify(common: &Common, mut reader: Reader, is_full: bool) -> Result<Exit, Failure> {
+    reader.require_keys()?;
     let mut verified = reader.verify(is_full).await?;
     if !verified.ok && verified.hint.is_empty() {
         verified.hint = reader.repair_hint();

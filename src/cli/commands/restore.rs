@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use super::backup::stream::{self, Stream};
 use super::{recover, release};
 use crate::archive::date_text;
+use crate::archive::encryption::Keys;
 use crate::archive::reader::{Reader, Until};
 use crate::archive::url::Url;
 use crate::args::{Common, Restore};
@@ -19,7 +20,8 @@ use crate::wire::PROTOCOL_VERSION;
 pub async fn run(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
     let restoring = if Url::is_meant(&flags.file) {
         let url = Url::parse(&flags.file.to_string_lossy())?;
-        let mut reader = Reader::open(&url, flags.cluster, flags.cloud_credentials).await?;
+        let keys = Keys::read(flags.key_file.as_deref())?;
+        let mut reader = Reader::open(&url, flags.cluster, flags.cloud_credentials, keys).await?;
         reader.restore(flags.until.unwrap_or(Until::Newest), &flags.data_dir).await?
     } else {
         read_backup(flags)?
@@ -58,6 +60,10 @@ fn read_backup(flags: &Restore) -> Result<Restoring, Failure> {
             "--until and --cluster are for an archive, and a backup has only one moment",
         )
         .hint("leave them out, or give the URL of an archive"));
+    }
+    if flags.key_file.is_some() {
+        return Err(Failure::usage("--key-file is for an archive, and a backup is not encrypted")
+            .hint("leave it out, or give the URL of an archive"));
     }
     let mut backup = match stream::input(&flags.file)? {
         Some(Stream { name, file }) => BackupReader::from_stream(name, file)?,

@@ -12,11 +12,13 @@ use rustix::io::Errno;
 
 use super::explain::causes;
 use super::{Store, is_added_by_system};
+use crate::archive::encryption::Unopened;
 use crate::archive::failure;
-use crate::archive::object::{BASES, BaseId, FILES, LOG, Object, PLANS, Piece};
+use crate::archive::object::{BASES, BaseId, FILES, KeyId, LOG, Object, PLANS, Piece};
 use crate::archive::url::Url;
 use crate::server::env::private;
 use crate::server::offline::{ArchivedBase, ArchivedLog, OfflineError};
+use crate::server::storage::FileInfo;
 use crate::support::exit::Failure;
 use crate::support::output;
 use crate::types::ClusterId;
@@ -107,6 +109,16 @@ impl Folder {
         format!("{}/{object}", self.cluster)
     }
 
+    /// The object that holds a file of this base.
+    pub fn file(&self, base: &ArchivedBase, file: &FileInfo) -> Object {
+        self.store.keys.file(base.key.map(KeyId), file)
+    }
+
+    /// The objects that hold the files of this base, in their order.
+    pub fn files(&self, base: &ArchivedBase) -> Vec<Object> {
+        base.head.files.iter().map(|file| self.file(base, file)).collect()
+    }
+
     /// Lists a subfolder, from a name in it on, in any order.
     pub fn list(&self, kind: &str, from: &str) -> BoxStream<'_, Result<Listed, Failure>> {
         let objects = &self.store.objects;
@@ -138,7 +150,8 @@ impl Folder {
     }
 
     pub async fn put(&self, object: &Object, bytes: Vec<u8>) -> Result<(), Failure> {
-        let put = self.store.objects.put(&self.path(&object.to_string()), bytes.into()).await;
+        let payload = self.store.keys.seal(&self.name(object), bytes)?;
+        let put = self.store.objects.put(&self.path(&object.to_string()), payload).await;
         put.map(drop).map_err(|error| self.store.explain("write to", &error))
     }
 
@@ -162,15 +175,15 @@ impl Folder {
         Ok(())
     }
 
-    /// Reads an object. A file is checked against its name.
-    pub async fn get(&self, object: &Object) -> Result<Bytes, Fault> {
+    /// Reads an object as it is stored.
+    pub async fn fetch(&self, object: &Object) -> Result<Bytes, Fault> {
         let path = self.path(&object.to_string());
         let damaged =
             |what| Fault::Damaged(object.clone(), format!("{} {what}", self.name(object)));
         let began = Instant::now();
-        let bytes = loop {
+        loop {
             let error = match async { self.store.objects.get(&path).await?.bytes().await }.await {
-                Ok(bytes) => break bytes,
+                Ok(bytes) => return Ok(bytes),
                 Err(error) => error,
             };
             let failure = self.store.explain("read", &error);
@@ -190,9 +203,20 @@ impl Folder {
                 }
                 _ => return Err(failure.into()),
             }
+        }
+    }
+
+    /// Reads and decrypts an object. A file is checked against its name, which decrypting does by itself.
+    pub async fn get(&self, object: &Object) -> Result<Bytes, Fault> {
+        let name = self.name(object);
+        let damaged = |what| Fault::Damaged(object.clone(), format!("{name} {what}"));
+        let bytes = match self.store.keys.open(&name, self.fetch(object).await?) {
+            Ok(bytes) => bytes,
+            Err(Unopened::Damaged(what)) => return Err(damaged(what)),
+            Err(Unopened::Failed(failure)) => return Err(failure.into()),
         };
         match object {
-            Object::File { len, crc, .. }
+            Object::File { len, crc, key: None, .. }
                 if (bytes.len() as u64, crc32fast::hash(&bytes)) != (*len, *crc) =>
             {
                 Err(damaged("is damaged: wrong checksum"))

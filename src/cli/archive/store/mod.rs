@@ -10,6 +10,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 
 pub use self::folder::{Fault, Folder};
+use super::encryption::Keys;
 use super::url::Url;
 use super::{failure, s3};
 use crate::server::env::private;
@@ -20,6 +21,7 @@ use crate::types::ClusterId;
 #[derive(Clone)]
 pub struct Store {
     pub url: Url,
+    pub keys: Arc<Keys>,
     objects: Arc<dyn ObjectStore>,
     prefix: Path,
 }
@@ -72,7 +74,12 @@ impl Store {
             Url::Directory(_) => Path::default(),
             Url::Bucket { prefix, .. } => Path::parse(prefix).unwrap_or_default(),
         };
-        Store { url: url.clone(), objects, prefix }
+        Store { url: url.clone(), keys: Arc::default(), objects, prefix }
+    }
+
+    /// Encrypts and decrypts the objects with these keys.
+    pub fn with_keys(self, keys: Keys) -> Store {
+        Store { keys: Arc::new(keys), ..self }
     }
 
     pub async fn top(&self) -> Result<Top, Failure> {

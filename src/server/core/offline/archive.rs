@@ -130,6 +130,9 @@ pub struct ArchivedBase {
     /// The archiver had stored the log without a gap from the entry after this index. So what is missing from
     /// there to the base has been lost in the store.
     pub log_after: u64,
+    /// The id of the key of its files, in an encrypted archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<u64>,
 }
 
 impl ArchivedBase {
@@ -144,6 +147,11 @@ impl ArchivedBase {
         serde_json::from_slice(content(BASE_MAGIC, name, bytes)?)
             .map_err(|error| StorageError::corrupt(name, error.to_string()).into())
     }
+}
+
+/// Whether an object begins as a base, a plan or a piece of the log does in clear.
+pub fn is_archived_record(bytes: &[u8]) -> bool {
+    bytes.starts_with(BASE_MAGIC) || bytes.starts_with(LOG_MAGIC)
 }
 
 fn fixed(magic: &[u8; 4]) -> Vec<u8> {

@@ -31,7 +31,7 @@ use std::io;
 
 use thiserror::Error;
 
-pub use archive::{ArchivedBase, ArchivedEntry, ArchivedLog, LogTime};
+pub use archive::{ArchivedBase, ArchivedEntry, ArchivedLog, LogTime, is_archived_record};
 pub use archive_replay::{ArchiveReplay, Observer, ReplayError};
 pub use backup::{BackupHead, BackupReader, BackupWriter};
 pub use dump::{
