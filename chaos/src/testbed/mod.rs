@@ -13,6 +13,7 @@
 
 mod archive;
 pub mod binary;
+pub mod bucket;
 pub mod certificates;
 mod cleanup;
 mod cluster;
