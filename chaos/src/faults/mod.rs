@@ -50,6 +50,7 @@ pub mod rotation;
 pub mod site_loss;
 pub mod slow_disk;
 pub mod starve;
+pub mod store;
 pub mod target;
 pub mod truncate;
 pub mod vanish;
@@ -191,6 +192,7 @@ faults! {
     SiteLoss(site_loss),
     SlowDisk(slow_disk),
     Starve(starve),
+    Store(store),
     Truncate(truncate),
     Vanish(vanish),
 }

@@ -11,9 +11,11 @@ use aqueduct::client::{Client, Options};
 use aqueduct::unstable::env::TokioRuntime;
 use serde::{Deserialize, Serialize};
 
+use super::store;
 use super::target::members;
 use super::{FaultContext, FaultState, Inject};
 use crate::history::{Restored, What};
+use crate::testbed::bucket::StoreFault;
 use crate::testbed::{Testbed, TestbedOptions};
 use crate::workloads::replay::{self, CHANNEL};
 
@@ -70,7 +72,10 @@ async fn restore(scene: &mut FaultContext<'_>) -> Result<()> {
     let id = spare.leader().await?;
     spare.kill(&[id]).await?;
     spare.wipe(id).await?;
+    // Silence would only keep the site down for a client's whole timeout.
+    store::misbehave(scene, |fault| fault != StoreFault::Silence)?;
     let result = restore_on(scene, &mut spare, id).await.map_err(|error| format!("{error:#}"));
+    store::behave(scene)?;
     scene.record(What::Restored { result });
     Ok(())
 }
@@ -79,8 +84,7 @@ async fn restore(scene: &mut FaultContext<'_>) -> Result<()> {
 async fn restore_on(scene: &FaultContext<'_>, spare: &mut Testbed, id: u64) -> Result<Restored> {
     let until_ms = scene.testbed.restorable_ms().await?;
     let data = spare.node(id)?.data_dir;
-    let archive = scene.testbed.archive();
-    tokio::try_join!(scene.testbed.verify_archive(), spare.restore(&archive, &data))?;
+    tokio::try_join!(scene.testbed.verify_archive(), scene.testbed.restore_archive(&data))?;
     let files = std::fs::read_dir(data.join("events"))?.flatten();
     let pages = files.filter(|file| file.file_name().to_string_lossy().starts_with("page-"));
     let count = pages.count() as u64;

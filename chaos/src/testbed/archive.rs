@@ -1,21 +1,32 @@
 //! The cluster's archive, and the archivers that keep it.
 
 use std::ffi::OsStr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio::process::Command;
 
+use super::bucket::{Bucket, Endpoint};
 use super::cluster::SOON;
 use super::process;
 use super::testbed::Testbed;
 
+const URL: &str = "s3://backups/site";
 /// Short times, so that faults also meet bases and pruning.
 const SCHEDULE: [&str; 4] = ["--base-every", "15s", "--keep", "20s"];
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// An encrypted archive in a bucket.
+pub(super) struct Archive {
+    faulty: Endpoint,
+    /// It never misbehaves, so the archive is judged through it.
+    sound: Endpoint,
+    key_file: PathBuf,
+}
 
 /// The fields of the output of `aqueduct archive show` that are used here.
 #[derive(Deserialize)]
@@ -29,13 +40,16 @@ struct Period {
 }
 
 impl Testbed {
-    /// The archive's directory, which is on no node's disk.
-    pub(crate) fn archive(&self) -> PathBuf {
-        self.options().dir.join("archive")
+    fn archive(&self) -> Result<&Archive> {
+        self.archive.as_ref().context("this bed has no archive")
     }
 
-    /// Starts the first archiver, and waits for its base.
+    /// Makes a bucket and a key, starts the first archiver, and waits for its base.
     pub(crate) async fn begin_archive(&mut self) -> Result<()> {
+        let (bucket, key_file) = (Bucket::default(), self.options().dir.join("archive.key"));
+        self.command(&["archive", "keygen", &key_file.to_string_lossy()]).await?;
+        let (faulty, sound) = (Endpoint::start(&bucket).await?, Endpoint::start(&bucket).await?);
+        self.archive = Some(Archive { faulty, sound, key_file });
         self.start_archivers(1)?;
         let deadline = Instant::now() + SOON;
         while let Err(error) = self.restorable_ms().await {
@@ -51,7 +65,9 @@ impl Testbed {
     pub(crate) fn start_archivers(&mut self, count: usize) -> Result<()> {
         while self.archivers.len() < count {
             let mut command = Command::new(&self.options().binary);
-            command.args(["archive", "run"]).arg(self.archive()).args(SCHEDULE);
+            self.store()?.direct(&mut command);
+            command.args(["archive", "run", URL]).args(SCHEDULE);
+            command.arg("--key-file").arg(&self.archive()?.key_file);
             command.arg("--servers").arg(self.servers().join(","));
             let child = process::spawn(command, &self.options().dir.join("archiver.log"))?;
             self.cleanup.add_process(child.id().context("the archiver has ended already")?)?;
@@ -86,9 +102,8 @@ impl Testbed {
 
     /// The newest date that the archive calls restorable. Fails if it has none, or a gap.
     pub(crate) async fn restorable_ms(&self) -> Result<u64> {
-        let archive = self.archive();
-        let words: [&OsStr; 3] = ["archive".as_ref(), "show".as_ref(), archive.as_os_str()];
-        match &self.run::<Shown>(&words).await?.periods[..] {
+        let shown: Shown = self.run_on(&self.archive()?.sound, &["archive", "show", URL]).await?;
+        match &shown.periods[..] {
             [period] => Ok(period.until_ms),
             periods => bail!("the archive has {} periods instead of one", periods.len()),
         }
@@ -96,8 +111,28 @@ impl Testbed {
 
     /// Reads every base, and replays all of the log.
     pub(crate) async fn verify_archive(&self) -> Result<()> {
-        let archive = self.archive();
-        let words = ["archive".as_ref(), "verify".as_ref(), archive.as_os_str(), "--full".as_ref()];
-        self.run::<serde_json::Value>(&words).await.map(drop)
+        let words = ["archive", "verify", URL, "--full"];
+        self.run_on::<serde_json::Value>(&self.archive()?.sound, &words).await.map(drop)
+    }
+
+    /// Makes a data directory of the archive.
+    pub(crate) async fn restore_archive(&self, dir: &Path) -> Result<()> {
+        let dir = dir.to_string_lossy();
+        let words = ["restore", URL, "--yes", "--data-dir", &*dir];
+        self.run_on::<serde_json::Value>(self.store()?, &words).await.map(drop)
+    }
+
+    /// The endpoint that archivers and restores use.
+    pub(crate) fn store(&self) -> Result<&Endpoint> {
+        Ok(&self.archive()?.faulty)
+    }
+
+    /// Runs a command on the archive, with its key.
+    async fn run_on<T: DeserializeOwned>(&self, endpoint: &Endpoint, words: &[&str]) -> Result<T> {
+        let mut command = Command::new(&self.options().binary);
+        endpoint.direct(&mut command);
+        let mut words = Vec::from_iter(words.iter().map(OsStr::new));
+        words.extend([OsStr::new("--key-file"), self.archive()?.key_file.as_os_str()]);
+        self.run_as(command, &words).await
     }
 }

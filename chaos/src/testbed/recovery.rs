@@ -108,7 +108,7 @@ impl Testbed {
         self.run::<serde_json::Value>(&words).await.map(drop)
     }
 
-    /// Makes a data directory of a backup or an archive.
+    /// Makes a data directory of a backup.
     pub async fn restore(&self, file: &Path, dir: &Path) -> Result<()> {
         let (file, dir) = (file.as_os_str(), dir.as_os_str());
         let words = ["restore".as_ref(), file, "--yes".as_ref(), "--data-dir".as_ref(), dir];
@@ -147,7 +147,15 @@ impl Testbed {
 
     /// Runs the `aqueduct` binary and parses its JSON output.
     pub(super) async fn run<T: DeserializeOwned>(&self, words: &[&OsStr]) -> Result<T> {
-        let mut command = Command::new(&self.options().binary);
+        self.run_as(Command::new(&self.options().binary), words).await
+    }
+
+    /// Like [`Testbed::run`], with a command of that binary that has its environment already.
+    pub(super) async fn run_as<T: DeserializeOwned>(
+        &self,
+        mut command: Command,
+        words: &[&OsStr],
+    ) -> Result<T> {
         command.args(["--output", "json"]).args(words).kill_on_drop(true);
         let output = command.output().await.context("run aqueduct")?;
         let what = || words.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");

@@ -10,6 +10,7 @@ use rustix::process::Signal;
 use tokio::process::{Child, Command};
 use tokio::runtime::Handle;
 
+use super::archive::Archive;
 use super::certificates::{Authority, Certificates};
 use super::cleanup::{self, CleanupFile};
 use super::delays::Delays;
@@ -45,6 +46,7 @@ pub struct Testbed {
     disk_work: DiskWork,
     /// Killed when dropped.
     pub(super) archivers: Vec<Child>,
+    pub(super) archive: Option<Archive>,
     // Dropped last, so that the file outlives the resources that it lists.
     pub(super) cleanup: CleanupFile,
 }
@@ -105,6 +107,7 @@ impl Testbed {
             left_out,
             disk_work,
             archivers: Vec::new(),
+            archive: None,
             cleanup,
         };
         for _ in 0..nodes {

@@ -12,6 +12,7 @@ use crate::faults::pause::Pause;
 use crate::faults::power_cut::PowerCut;
 use crate::faults::rot::Rot;
 use crate::faults::site_loss::{DESTROYED, PAGES_RESTORED, SiteLoss};
+use crate::faults::store::{STORE_FAULTS, Store};
 use crate::faults::target::Target;
 use crate::scenarios::pages::PAGES_LOADED;
 use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
@@ -101,8 +102,9 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "site-lost",
-        guards: "an archive is kept through kills of leaders and kills and hangs of archivers: when all \
-             nodes are lost, a restore has every event but those of the last seconds, unchanged",
+        guards: "an encrypted archive is kept through faults of its store, kills of leaders, and kills and \
+             hangs of archivers: when all nodes are lost, a restore has every event but those of the last \
+             seconds, unchanged",
         seconds: 45,
         testbed: TestbedNeeds { config: SMALL_PAGES, ..PLAIN },
         load: |_| Load { replay: true, ..Load::default() },
@@ -115,10 +117,18 @@ pub const ALL: &[Scenario] = &[
                 Fault::SiteLoss(SiteLoss {}),
                 Span::ms(0, 0),
             );
+            // It outlasts the archiver's fault, so that the next archiver starts and prunes meanwhile.
+            let store = |round: Round| {
+                round.and(Span::ms(0, 0), Fault::Store(Store {}), Span::ms(6_000, 8_000))
+            };
             let rounds = vec![
-                Round::one(kill(Target::Leader), briefly),
-                Round::one(archiver(false), a_while).and(briefly, kill(Target::Leader), briefly),
-                Round::one(archiver(true), a_while),
+                store(Round::one(kill(Target::Leader), briefly)),
+                store(Round::one(archiver(false), a_while).and(
+                    briefly,
+                    kill(Target::Leader),
+                    briefly,
+                )),
+                store(Round::one(archiver(true), a_while)),
                 Round::one(kill(Target::Leader), briefly),
                 loss,
             ];
@@ -129,6 +139,8 @@ pub const ALL: &[Scenario] = &[
             ("fault:kill(leader)", 3),
             ("fault:archiver(kill)", 1),
             ("fault:archiver(hang)", 1),
+            ("fault:store", 3),
+            (STORE_FAULTS, 10),
             ("fault:site_loss", 1),
             (DESTROYED, 1),
             (PAGES_RESTORED, 1),
