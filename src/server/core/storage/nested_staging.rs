@@ -10,6 +10,9 @@
 //!
 //! After a crash, whoever locks `DIR` next finishes moving complete data. A node refuses a directory
 //! with incomplete data and no old node, because it would take that for an empty one.
+//!
+//! The data of a restore includes the empty file `unreported`, until the restore has given its report or a node
+//! has started. A restore that finds it begins again, so one that was killed at any step can be repeated.
 
 use std::fs::{self, File};
 use std::io;
@@ -22,20 +25,21 @@ use super::error::StorageError;
 use super::inspect::Inspector;
 use super::key_index::KEYS_DIR;
 use super::lock::{LOCK, lock_dir};
-use super::open::make_private;
+use super::open::{make_private, peek};
 use crate::support::env::private;
 use crate::support::log::warn;
 
 const WRITING: &str = "new-data.writing";
 const REPLACING: &str = "new-data.replacing";
 const MOVING: &str = "new-data.moving";
+const UNREPORTED: &str = "unreported";
 /// The prefix of the directories that hold the files of replaced nodes.
 const BEFORE: &str = "before-";
 /// What a node without data may have noted. None of it is true of the new data.
 const NOTES: [&str; 6] =
     ["members", "monitors", "second-cluster", "copy-of-node", "other-cluster", "removed"];
 /// A node's other files. Anything else in the directory is not the node's, and is never moved.
-const DATA: [&str; 10] = [
+const DATA: [&str; 11] = [
     "identity",
     "vote",
     "floor",
@@ -46,6 +50,7 @@ const DATA: [&str; 10] = [
     "committed",
     "diverged",
     "CLEARING",
+    UNREPORTED,
 ];
 /// Entries beside which a directory counts as empty. File servers add `.snapshot` to their volumes.
 const IGNORED: [&str; 7] =
@@ -78,6 +83,22 @@ impl NestedStaging {
             sync(&target.join("..")).map_err(failed())?;
         }
         staging.begin()
+    }
+
+    /// Like [`NestedStaging::in_empty`], and also in place of the data of a restore that gave no report.
+    pub fn for_restore(target: &Path) -> Result<NestedStaging, StorageError> {
+        finish_moving(target)?;
+        if target.join(UNREPORTED).exists() {
+            let _lock = lock_dir(target)?;
+            let failed = || format!("removing an interrupted restore from {}", target.display());
+            while is_unreported(target) {
+                step_back(target).map_err(StorageError::io(failed()))?;
+            }
+        }
+        let staging = NestedStaging::in_empty(target)?;
+        let failed = StorageError::io(format!("creating {}", staging.work.display()));
+        private::options().create_new(true).open(staging.work.join(UNREPORTED)).map_err(failed)?;
+        Ok(staging)
     }
 
     /// Begins in `target`, next to the files of the node that `old` has opened.
@@ -123,9 +144,20 @@ impl NestedStaging {
     }
 
     /// Moves the data into the empty directory.
-    pub fn place(mut self) -> Result<(), StorageError> {
+    pub fn place(self) -> Result<(), StorageError> {
+        self.place_and(|| ())
+    }
+
+    /// The same, and calls `report` while a restore can still be repeated.
+    pub fn place_and(mut self, report: impl FnOnce()) -> Result<(), StorageError> {
         self.commit(None)?;
-        finish_locked(&self.target)
+        finish_locked(&self.target)?;
+        report();
+        let removed = match fs::remove_file(self.target.join(UNREPORTED)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| sync(&self.target)),
+        };
+        removed.map_err(StorageError::io(format!("completing {}", self.target.display())))
     }
 
     /// Puts the data in the place of the old node's files, and returns where those are now:
@@ -255,6 +287,30 @@ pub(super) fn check_whole(dir: &Path) -> Result<(), StorageError> {
 pub(super) fn discard_incomplete(dir: &Path) {
     // A leftover only takes space.
     let _ = fs::remove_dir_all(dir.join(WRITING));
+    // If it stays, the identity still tells that a node has started.
+    let _ = fs::remove_file(dir.join(UNREPORTED));
+}
+
+/// Whether `dir` holds data of a restore that gave no report, on which no node has started.
+fn is_unreported(dir: &Path) -> bool {
+    dir.join(UNREPORTED).exists()
+        && match peek(dir) {
+            Ok(Some(identity)) => identity.incarnation == 0,
+            Ok(None) => dir.join(WRITING).exists(),
+            Err(_) => false,
+        }
+}
+
+/// Makes the next change that removes such data. The identity goes first, so that no node starts on the rest.
+fn step_back(dir: &Path) -> io::Result<()> {
+    if !dir.join(WRITING).exists() {
+        return private::create_dir(&dir.join(WRITING)).and_then(|()| sync(dir));
+    }
+    let data = names(dir)?.into_iter().filter(|name| is_one_of(&DATA, name));
+    let next = data.min_by_key(|name| (!is_one_of(&["identity"], name), name == UNREPORTED));
+    let path = dir.join(next.as_deref().unwrap_or(UNREPORTED));
+    if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
+    sync(dir)
 }
 
 fn check_empty(dir: &Path) -> Result<(), StorageError> {
@@ -319,9 +375,12 @@ fn sync(dir: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
-    use crate::core::storage::{Options, Owner, finish_clearing, open, peek};
-    use crate::types::{ClusterId, NodeId};
+    use crate::core::storage::{Keys, NewDataDir, Options, Owner, finish_clearing, open};
+    use crate::support::env::disk::RealDisk;
+    use crate::types::{ClusterId, EntryId, NodeId};
 
     fn try_open(dir: &Path, cluster: u64) -> Result<(), StorageError> {
         let owner = Owner { cluster: ClusterId(cluster), node: NodeId(1) };
@@ -379,6 +438,45 @@ mod tests {
                     assert!(steps > 10);
                     break;
                 }
+            }
+        }
+    }
+
+    /// Leaves the complete data of a restore that is killed before it moves.
+    fn restore_until_commit(dir: &Path, cluster: u64) {
+        let mut staging = NestedStaging::for_restore(dir).unwrap();
+        let disk = Arc::new(RealDisk::open(staging.dir()).unwrap());
+        let fresh = NewDataDir::begin(disk).unwrap();
+        let last = EntryId { term: 1, node: NodeId(1), index: 1 };
+        fresh.events.writer().finish("m".into(), last, "s".into(), &Keys::default()).unwrap();
+        fresh.finish(Owner { cluster: ClusterId(cluster), node: NodeId(1) }, b"vote").unwrap();
+        staging.commit(None).unwrap();
+    }
+
+    #[test]
+    fn a_restore_without_a_report_is_repeated_from_any_step_unless_a_node_has_started() {
+        for steps in 0.. {
+            let home = tempfile::tempdir().unwrap();
+            let dir = home.path();
+            restore_until_commit(dir, 1);
+            // The steps of the first restore, and then those with which a second one removes its data.
+            let advance = |_: &usize| match (is_moving(dir), is_unreported(dir)) {
+                (true, _) => step(dir).map(|()| true).unwrap(),
+                (_, true) => step_back(dir).map(|()| true).unwrap(),
+                _ => false,
+            };
+            let taken = (0..steps).take_while(advance).count();
+            if check_whole(dir).is_ok() {
+                assert!(["events", "log", "vote.a"].iter().all(|name| dir.join(name).exists()));
+            }
+            restore_until_commit(dir, 2);
+            finish_clearing(dir).unwrap();
+            try_open(dir, 2).unwrap();
+            touch(dir, &[UNREPORTED]);
+            assert!(matches!(NestedStaging::for_restore(dir), Err(StorageError::Occupied { .. })));
+            if taken < steps {
+                assert!(steps > 20);
+                break;
             }
         }
     }
