@@ -2,6 +2,7 @@
 
 mod damage;
 mod pruning;
+mod restores;
 mod runbooks;
 mod s3;
 pub mod steps;

@@ -21,6 +21,7 @@ mod object;
 mod progress;
 pub mod prune;
 pub mod reader;
+mod remains;
 pub mod removals;
 pub mod restore;
 mod s3;

@@ -45,6 +45,8 @@ pub struct Reader {
     pub periods: Vec<Period>,
     /// The newest one that the archive has. It corrects the dates of a time in which the clock was wrong.
     pub(super) calendar: Calendar,
+    /// Whether the periods include what can be restored only with `--give-up-lost`.
+    pub(super) accepts_loss: bool,
 }
 
 impl Reader {
@@ -60,8 +62,13 @@ impl Reader {
 
     pub(super) async fn of(folder: Folder) -> Result<Reader, Failure> {
         let inventory = Inventory::read(&folder).await?;
-        let mut reader =
-            Reader { folder, inventory, periods: Vec::new(), calendar: Calendar::default() };
+        let mut reader = Reader {
+            folder,
+            inventory,
+            periods: Vec::new(),
+            calendar: Calendar::default(),
+            accepts_loss: false,
+        };
         reader.find_periods().await?;
         Ok(reader)
     }
@@ -77,6 +84,11 @@ impl Reader {
     /// The number of whole bases, and the size of all objects.
     pub fn size(&self) -> (usize, u64) {
         (self.inventory.whole_bases().count(), self.inventory.bytes())
+    }
+
+    pub(super) async fn set_accepts_loss(&mut self, accepts_loss: bool) -> Result<(), Failure> {
+        self.accepts_loss = accepts_loss;
+        self.find_periods().await
     }
 
     async fn find_periods(&mut self) -> Result<(), Failure> {
@@ -103,8 +115,10 @@ impl Reader {
     /// The first base, the last index and the end of each period.
     async fn spans(&self) -> Result<Vec<(Base, u64, LogTime)>, Fault> {
         let mut spans = Vec::new();
-        for (base, last) in self.inventory.periods() {
-            let bases = self.inventory.whole_bases().filter(|base| base.id.index == last);
+        let with_loss = self.accepts_loss.then(|| self.inventory_with_loss());
+        let inventory = with_loss.as_ref().unwrap_or(&self.inventory);
+        for (base, last) in inventory.periods() {
+            let bases = inventory.whole_bases().filter(|base| base.id.index == last);
             let mut ends = Vec::from_iter(bases.map(|base| base.taken.clone()));
             if let Some(piece) = self.inventory.pieces_after(base.id.index, last).pop() {
                 ends.push(self.folder.get_log(piece).await?.until);
@@ -148,7 +162,8 @@ impl Reader {
         if self.folder.has(&Object::Base(oldest.id)).await? {
             return Ok(false);
         }
-        *self = Reader::of(self.folder.clone()).await?;
+        self.inventory = Inventory::read(&self.folder).await?;
+        self.find_periods().await?;
         Ok(true)
     }
 
@@ -223,6 +238,21 @@ impl Reader {
         }));
         if hints.is_empty() || self.has_damaged_file() {
             hints.push(self.repair_hint());
+        }
+        let leads_further = |base: &Base| {
+            let is_in_time = match until {
+                Until::Newest => true,
+                Until::Index(index) => base.id.index <= index,
+                Until::Date(ms) => self.date_ms(base.taken.time) <= ms,
+            };
+            let reached = earlier.last().map(|period| period.last_index);
+            is_in_time && Some(self.inventory.reach(base.id.index)) > reached
+        };
+        if !self.accepts_loss && self.damaged_bases().any(leads_further) {
+            hints.push(
+                "if the cluster is gone, restore with --give-up-lost, which loses only what those files held"
+                    .into(),
+            );
         }
         failure(message, hints.join("\n"))
     }

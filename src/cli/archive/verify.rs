@@ -10,6 +10,7 @@ use super::object::Object;
 use super::progress::Progress;
 use super::reader::{Reader, Until};
 use super::store::Fault;
+use crate::server::offline::LostEvents;
 use crate::support::exit::Failure;
 
 #[derive(Debug, Default, Serialize)]
@@ -20,6 +21,8 @@ pub struct Verified {
     pub hashes_compared: u64,
     pub files_read: usize,
     pub problems: Vec<String>,
+    /// What a restore of the newest moment gives up, if it needs `--give-up-lost` and succeeds with that.
+    pub would_lose: Option<Vec<LostEvents>>,
     /// What can be done about them.
     pub hint: String,
 }
@@ -49,12 +52,31 @@ impl Reader {
             verified.problems = self.defects();
             verified.problems.extend(self.lost_log());
         } else {
+            verified.would_lose = self.would_lose(read).await?;
+            verified.files_read = read.len();
             let refusal = self.refusal(Until::Newest);
             verified.problems = vec![refusal.message];
             verified.hint = refusal.hint;
         }
         verified.ok = verified.problems.is_empty();
         Ok(verified)
+    }
+
+    /// `None` if no damaged base leads to the newest moment either.
+    async fn would_lose(
+        &mut self,
+        read: &mut BTreeSet<Object>,
+    ) -> Result<Option<Vec<LostEvents>>, Failure> {
+        if self.damaged_bases().next().is_none() {
+            return Ok(None);
+        }
+        let losses = match self.accept_loss(Until::Newest, read).await {
+            Ok(()) => self.despite_damage(async |reader| reader.losses().await).await,
+            Err(failure) => Err(failure),
+        };
+        let has_route = self.inventory.newest_index().and_then(|index| self.route(index)).is_some();
+        self.set_accepts_loss(false).await?;
+        has_route.then_some(losses).transpose()
     }
 
     /// `read` has the files that are known to be right.

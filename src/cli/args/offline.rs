@@ -71,6 +71,10 @@ pub struct Restore {
     /// history that is past those limits as soon as it starts.
     #[arg(long)]
     pub keep_history: bool,
+    /// If events are damaged or missing in the backup, or in all bases of the archive, restore the
+    /// rest and record those as lost. `archive verify` lists them beforehand.
+    #[arg(long)]
+    pub give_up_lost: bool,
     /// Restore even if a channel then loses its whole history, because all of it is past its limit.
     #[arg(long, short)]
     pub yes: bool,

@@ -216,6 +216,11 @@ async fn verify(common: &Common, mut reader: Reader, is_full: bool) -> Result<Ex
         lines.extend(
             verified.problems.iter().map(|problem| format!("problem: {}", escape(problem))),
         );
+        if let Some(lost) = &verified.would_lose {
+            let what = if lost.is_empty() { "no event" } else { "these events:" };
+            lines.push(format!("a restore with --give-up-lost would lose {what}"));
+            lines.extend(lost.iter().map(super::recover::lost));
+        }
         lines.extend(verified.hint.lines().map(|hint| format!("    try: {}", escape(hint))));
         lines.push(
             if verified.ok { "the archive can be restored" } else { "the archive is NOT whole" }

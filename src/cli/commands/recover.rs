@@ -106,7 +106,7 @@ fn recovery_text(recovery: &Recovery, held: &Held, is_copy: bool, until_ms: Opti
         "kept      everything up to log entry {} of term {}; {}",
         known.last_index,
         known.last_term,
-        known.snapshot_index.map_or("it has no readable snapshot".into(), |index| {
+        known.snapshot_index.map_or("all of it comes from its log".into(), |index| {
             format!("its snapshot ends with {index}")
         }),
     ));
@@ -138,18 +138,22 @@ pub fn channel(channel: &RecoveredChannel) -> String {
     )
 }
 
-fn lost(lost: &LostEvents) -> String {
+/// One line about the events that a channel has lost.
+pub fn lost(lost: &LostEvents) -> String {
     let ranges = lost.sequences.iter().map(|(first, last)| match first == last {
         true => first.to_string(),
         false => format!("{first}-{last}"),
     });
     let consumers = lost.consumers.iter().map(|(name, count)| format!("{count} for {name}"));
+    let discarded = match consumers.collect::<Vec<_>>().join(", ") {
+        counts if counts.is_empty() => counts,
+        counts => format!("; counted as discarded: {counts}"),
+    };
     format!(
-        "LOST      {} events of channel {} ({}); counted as discarded: {}",
+        "LOST      {} events of channel {} ({}){discarded}",
         lost.events,
         lost.channel,
         ranges.collect::<Vec<_>>().join(", "),
-        consumers.collect::<Vec<_>>().join(", ")
     )
 }
 

@@ -9,7 +9,9 @@ use crate::archive::encryption::Keys;
 use crate::archive::reader::{Reader, Until};
 use crate::archive::url::Url;
 use crate::args::{Common, Restore};
-use crate::server::offline::{BackupReader, Installing, RestoreReport, Restored, Restoring};
+use crate::server::offline::{
+    BackupReader, Installing, OfflineError, RestoreReport, Restored, Restoring,
+};
 use crate::support::confirm;
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::{self, escape};
@@ -22,7 +24,9 @@ pub async fn run(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
         let url = Url::parse(&flags.file.to_string_lossy())?;
         let keys = Keys::read(flags.key_file.as_deref())?;
         let mut reader = Reader::open(&url, flags.cluster, flags.cloud_credentials, keys).await?;
-        reader.restore(flags.until.unwrap_or(Until::Newest), &flags.data_dir).await?
+        reader
+            .restore(flags.until.unwrap_or(Until::Newest), &flags.data_dir, flags.give_up_lost)
+            .await?
     } else {
         read_backup(flags)?
     };
@@ -31,11 +35,12 @@ pub async fn run(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
     if !(outdated.is_empty() || flags.keep_history || flags.yes) {
         ask_to_lose_history(&outdated).await?;
     }
-    let report = restoring.finish(recover::new_cluster(flags.as_copy), flags.keep_history)?;
-    output::result(common.output, &report, text);
-    if let Some((message, hint)) = history_warning(&report) {
-        output::warn(&message, hint);
-    }
+    restoring.finish_and(recover::new_cluster(flags.as_copy), flags.keep_history, |report| {
+        output::result(common.output, report, text);
+        if let Some((message, hint)) = history_warning(report) {
+            output::warn(&message, hint);
+        }
+    })?;
     Ok(Exit::Ok)
 }
 
@@ -69,7 +74,16 @@ fn read_backup(flags: &Restore) -> Result<Restoring, Failure> {
         Some(Stream { name, file }) => BackupReader::from_stream(name, file)?,
         None => BackupReader::open(&flags.file)?,
     };
-    Ok(Installing::begin(backup.head.clone(), &flags.data_dir)?.read(&mut backup)?)
+    let installing = Installing::begin(backup.head.clone(), &flags.data_dir)?;
+    if flags.give_up_lost {
+        return Ok(installing.read_remains(&mut backup)?);
+    }
+    installing.read(&mut backup).map_err(|error| match &error {
+        OfflineError::Storage(cause) if cause.is_corruption() => Failure::from(error).hint(
+            "use another copy or backup; if only a seg- or page- file is damaged, --give-up-lost restores the rest",
+        ),
+        _ => error.into(),
+    })
 }
 
 fn age_text(ms: u64) -> String {
@@ -125,6 +139,7 @@ fn text(report: &RestoreReport) -> String {
     lines.push(
         "          A reader that has saved a later position than that must be set back.".into(),
     );
+    lines.extend(report.lost.iter().map(recover::lost));
     for limit in report.age_limits.iter().filter(|_| report.keeps_history) {
         let setting = format!("{}={}", limit.property, age_text(limit.ms));
         lines.push(format!(
@@ -181,6 +196,7 @@ mod tests {
             last_index: 9,
             data_until_ms: 0,
             next_sequences: Default::default(),
+            lost: Vec::new(),
             age_limits: Vec::new(),
             keeps_history: false,
             as_copy: false,

@@ -138,17 +138,6 @@ impl Folder {
         listed.map_err(|error| self.store.explain("list", &error)).boxed()
     }
 
-    /// When its newest base was written, in words.
-    pub async fn age(&self) -> Result<String, Failure> {
-        let bases: Vec<_> = (self.store.objects.list(Some(&self.path(BASES))).try_collect().await)
-            .map_err(|error| self.store.explain("list", &error))?;
-        let newest =
-            bases.iter().map(|base| base.last_modified.timestamp_millis().unsigned_abs()).max();
-        Ok(newest.map_or("it has no base".into(), |ms| {
-            format!("its newest base was written at {}", output::time(ms))
-        }))
-    }
-
     pub async fn put(&self, object: &Object, bytes: Vec<u8>) -> Result<(), Failure> {
         let payload = self.store.keys.seal(&self.name(object), bytes)?;
         let put = self.store.objects.put(&self.path(&object.to_string()), payload).await;

@@ -294,6 +294,29 @@ impl BackupReader {
                 offset = end;
             }
         }
+        self.read_end()
+    }
+
+    /// Passes every file to `take`, whole and in order, even if its checksum is wrong.
+    pub(super) fn read_unverified(
+        &mut self,
+        mut take: impl FnMut(&FileInfo, Vec<u8>) -> Result<(), OfflineError>,
+    ) -> Result<(), OfflineError> {
+        for file in &self.head.files {
+            let len = usize::try_from(file.len).unwrap_or(usize::MAX);
+            let bytes = read_up_to(&mut self.input, len, &self.name)?;
+            if bytes.len() < len {
+                break;
+            }
+            take(file, bytes)?;
+        }
+        self.read_end()
+    }
+
+    fn read_end(&mut self) -> Result<(), OfflineError> {
+        let BackupReader { name, input, .. } = self;
+        let damaged =
+            |detail: &str| Err(StorageError::corrupt(format!("backup {name}"), detail).into());
         match &read_up_to(input, END_MAGIC.len() + 1, name)?[..] {
             end if end == END_MAGIC => Ok(()),
             end if END_MAGIC.starts_with(end) => damaged(CUT_SHORT),

@@ -24,6 +24,7 @@ mod recover;
 mod reinit;
 mod replay;
 mod restore;
+mod salvage;
 #[cfg(test)]
 mod tests;
 
@@ -47,6 +48,7 @@ pub use recover::{
 pub use reinit::NewCluster;
 pub use restore::{Installing, RestoreReport, Restoring};
 pub use restore::{Restored, restore};
+pub use salvage::Salvage;
 
 use crate::core::storage::StorageError;
 

@@ -247,7 +247,7 @@ pub(super) fn channels(machine: &Machine) -> Vec<RecoveredChannel> {
     machine.channels().filter(|channel| !channel.is_system()).map(channel).collect()
 }
 
-fn lost(loss: &Loss) -> LostEvents {
+pub(super) fn lost(loss: &Loss) -> LostEvents {
     let ranges = |set: &SeqRanges| set.iter().map(|range| (range.first, range.last)).collect();
     LostEvents {
         channel: loss.name.to_string(),

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use bytes::Bytes;
 use serde::Serialize;
 
 use super::OfflineError;
@@ -12,13 +13,16 @@ use super::archive::{ArchivedEntry, ArchivedLog};
 use super::archive_replay::{ArchiveReplay, ReplayError};
 use super::backup::{BackupHead, BackupReader};
 use super::held::held_in;
-use super::recover::{RecoveredChannel, channels};
+use super::recover::{LostEvents, RecoveredChannel, channels};
 use super::reinit::{FirstMember, NewCluster};
+use super::salvage::Salvage;
 use crate::core::consensus::Member;
 use crate::core::consensus::PayloadError;
 use crate::core::consensus::stored::{EntryEvents, Sources, add_payloads};
 use crate::core::machine::{AgeLimit, Machine};
-use crate::core::storage::{EventStore, NestedStaging, NewDataDir, Staging, StorageError};
+use crate::core::storage::{
+    EventStore, FileInfo, NestedStaging, NewDataDir, Staging, StorageError,
+};
 use crate::support::env::disk::{Disk, RealDisk};
 use crate::types::{ClusterId, Name, NodeId, Payload, PayloadKey, Seq, Timestamp};
 use crate::wire::admin::Held;
@@ -48,6 +52,8 @@ pub struct RestoreReport {
     pub data_until_ms: u64,
     /// The sequence that each channel gives its next event.
     pub next_sequences: BTreeMap<Name, Seq>,
+    /// The events of damaged files, which were given up.
+    pub lost: Vec<LostEvents>,
     /// As the old cluster had them.
     pub age_limits: Vec<AgeLimit>,
     /// Whether those have been raised.
@@ -70,12 +76,14 @@ pub struct Installing {
     head: BackupHead,
     staging: Staging,
     fresh: NewDataDir,
+    /// Is set if files may be damaged.
+    salvage: Option<Salvage>,
     target: Option<(PathBuf, NestedStaging)>,
 }
 
 impl Installing {
     pub fn begin(head: BackupHead, dir: &Path) -> Result<Installing, OfflineError> {
-        let place = NestedStaging::in_empty(dir)?;
+        let place = NestedStaging::for_restore(dir)?;
         let opening = StorageError::io(format!("opening {}", place.dir().display()));
         let disk = RealDisk::open(place.dir()).map_err(opening)?;
         let installing = Installing::begin_on(head, Arc::new(disk))?;
@@ -89,12 +97,34 @@ impl Installing {
     ) -> Result<Installing, OfflineError> {
         let fresh = NewDataDir::begin(disk)?;
         let staging = fresh.events.stage(head.files.clone())?;
-        Ok(Installing { head, staging, fresh, target: None })
+        Ok(Installing { head, staging, fresh, salvage: None, target: None })
     }
 
     /// Takes a piece of a file. The files must come in the order of their list.
     pub fn write(&mut self, name: &str, offset: u64, piece: &[u8]) -> Result<(), StorageError> {
         self.staging.write_chunk(name, offset, piece)
+    }
+
+    /// Takes what is left of a file, in place of [`Installing::write`] for all of them. Only the first, which is
+    /// the snapshot, must be whole. [`Restoring::give_up_lost`] has to follow.
+    pub fn write_remains(&mut self, file: &FileInfo, bytes: Bytes) -> Result<(), OfflineError> {
+        let Some(salvage) = &mut self.salvage else {
+            let base = ArchiveReplay::of_snapshot(&file.name, bytes.clone())?;
+            self.salvage = Some(Salvage::new(base.machine()));
+            return Ok(self.write(&file.name, 0, &bytes)?);
+        };
+        match salvage.add_file(file, &bytes)? {
+            Some(intact) => Ok(self.staging.keep_remains(intact)?),
+            None => Ok(self.write(&file.name, 0, &bytes)?),
+        }
+    }
+
+    /// Like [`Installing::read`], and gives up the events that are damaged.
+    pub fn read_remains(mut self, backup: &mut BackupReader) -> Result<Restoring, OfflineError> {
+        backup.read_unverified(|file, bytes| self.write_remains(file, bytes.into()))?;
+        let mut restoring = self.install()?;
+        restoring.give_up_lost()?;
+        Ok(restoring)
     }
 
     /// Takes all files from a backup, and installs them.
@@ -103,10 +133,13 @@ impl Installing {
         self.install()
     }
 
-    /// Fails if a file is missing.
+    /// Fails if a file is missing that was not passed to [`Installing::write_remains`].
     pub fn install(self) -> Result<Restoring, OfflineError> {
-        let Installing { head, staging, fresh, target } = self;
-        let snapshot = staging.complete()?.install()?;
+        let Installing { head, staging, fresh, salvage, target } = self;
+        let snapshot = match salvage {
+            Some(_) => staging.install_remains()?,
+            None => staging.complete()?.install()?,
+        };
         let replay = ArchiveReplay::new(&snapshot.meta, &fresh.events.read_machine(&snapshot)?)?;
         Ok(Restoring {
             head,
@@ -115,6 +148,8 @@ impl Installing {
             recent: BTreeMap::new(),
             recent_bytes: 0,
             snapshot_every_bytes: SNAPSHOT_EVERY_BYTES,
+            salvage,
+            lost: Vec::new(),
             target,
         })
     }
@@ -129,6 +164,9 @@ pub struct Restoring {
     recent: BTreeMap<u64, ArchivedEntry>,
     recent_bytes: usize,
     pub(super) snapshot_every_bytes: usize,
+    /// Is set while the state may have events without a payload.
+    salvage: Option<Salvage>,
+    lost: Vec<LostEvents>,
     /// The data directory, and the place inside it that is written first.
     target: Option<(PathBuf, NestedStaging)>,
 }
@@ -140,10 +178,26 @@ impl Restoring {
             self.recent_bytes += entry.memory_bytes();
             self.recent.insert(entry.id.index, entry.clone());
         })?;
+        if let Some(salvage) = &mut self.salvage {
+            salvage.add_log(log, &self.replay.machine);
+        }
         if self.recent_bytes >= self.snapshot_every_bytes {
             self.snapshot()?;
         }
         Ok(())
+    }
+
+    /// Writes off the events of damaged files that the state still has. No more of the log can be applied then.
+    pub fn give_up_lost(&mut self) -> Result<(), OfflineError> {
+        if let Some(salvage) = self.salvage.take() {
+            self.lost = salvage.give_up(&mut self.replay.machine)?;
+        }
+        Ok(())
+    }
+
+    /// The events that have been written off.
+    pub fn lost(&self) -> &[LostEvents] {
+        &self.lost
     }
 
     /// Writes a snapshot as a node does, with files for the pages that were sealed since the last one.
@@ -151,7 +205,7 @@ impl Restoring {
         let store = &self.fresh.events;
         let sources = Sources {
             store,
-            read: &|keys| read_payloads(&self.recent, store, keys),
+            read: &|keys| read_payloads(&self.recent, store, keys, self.salvage.is_some()),
             spill: None,
             interval: self.snapshot_every_bytes as u64,
             lacks_space: false,
@@ -178,9 +232,19 @@ impl Restoring {
 
     /// Makes the state that of a new cluster, and completes the directory.
     pub fn finish(
+        self,
+        cluster: NewCluster,
+        keeps_history: bool,
+    ) -> Result<RestoreReport, OfflineError> {
+        self.finish_and(cluster, keeps_history, |_| ())
+    }
+
+    /// The same, and calls `show` with the report. A restore that is killed before that returns can be repeated.
+    pub fn finish_and(
         mut self,
         cluster: NewCluster,
         keeps_history: bool,
+        show: impl FnOnce(&RestoreReport),
     ) -> Result<RestoreReport, OfflineError> {
         if !self.recent.is_empty() {
             self.snapshot()?;
@@ -196,7 +260,6 @@ impl Restoring {
         let writer = self.fresh.events.writer();
         first_member.write(self.fresh, writer, machine.clone(), header)?;
         let (data_dir, staging) = self.target.unzip();
-        staging.map(NestedStaging::place).transpose()?;
         let restored = Restored {
             backup: self.head,
             cluster_id: first_member.cluster,
@@ -204,16 +267,19 @@ impl Restoring {
             data_dir: data_dir.unwrap_or_default(),
             channels: channels(&machine),
         };
-        Ok(RestoreReport {
+        let report = RestoreReport {
             restored,
             last_index,
             data_until_ms: machine.date().0 / 1000,
             next_sequences: next_sequences(&machine),
+            lost: self.lost,
             age_limits,
             keeps_history,
             as_copy: cluster.is_copy,
             held: held_in(&machine),
-        })
+        };
+        staging.map(|staging| staging.place_and(|| show(&report))).transpose()?;
+        Ok(report)
     }
 }
 
@@ -221,11 +287,13 @@ fn next_sequences(machine: &Machine) -> BTreeMap<Name, Seq> {
     machine.channels().map(|channel| (channel.name().clone(), channel.next_seq())).collect()
 }
 
-/// Reads payloads from the entries since the last snapshot, or else from the store.
+/// Reads payloads from the entries since the last snapshot, or else from the store. A snapshot goes on without
+/// an older payload that is unreadable, so with `may_lack` a missing one counts as that.
 fn read_payloads(
     recent: &BTreeMap<u64, ArchivedEntry>,
     store: &EventStore,
     keys: &[PayloadKey],
+    may_lack: bool,
 ) -> Vec<Result<Payload, PayloadError>> {
     let mut found = Vec::with_capacity(keys.len());
     let is_recent = |key: &PayloadKey| recent.contains_key(&key.index);
@@ -241,6 +309,9 @@ fn read_payloads(
             None => store.read_all(keys),
         };
         found.extend(keys.iter().zip(payloads).map(|(key, payload)| match payload {
+            Ok(None) if may_lack => {
+                Err(PayloadError::Unreadable { key: *key, reason: "its file is damaged".into() })
+            }
             Ok(payload) => payload.ok_or(PayloadError::Missing(*key)),
             Err(error) => Err(PayloadError::Unreadable { key: *key, reason: error.to_string() }),
         }));

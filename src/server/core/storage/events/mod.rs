@@ -55,6 +55,7 @@ pub use keys::Keys;
 pub(crate) use pages::{PageFile, page_of};
 pub use pinned::Pinned;
 pub use repair::{CorruptFile, CorruptSegment};
+pub(crate) use salvage::intact_payloads;
 pub use salvage::{Salvaged, SegmentSummary, salvage};
 pub use snapshot::SnapshotInfo;
 pub(crate) use snapshot::parse_snapshot;

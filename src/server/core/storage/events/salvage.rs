@@ -1,14 +1,16 @@
 //! Read-only access to an event store that may be damaged.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::files::{self, DIR, FileInfo};
 use super::manifest::{Manifest, SegmentInfo};
+use super::reader::Reader;
 use super::segment::Segment;
 use super::snapshot::{Snapshot, SnapshotInfo};
 use super::store::{EventStore, State};
 use crate::core::storage::error::StorageError;
-use crate::support::env::disk::Disk;
+use crate::support::env::disk::{Disk, MemDisk};
 use crate::types::{Payload, PayloadKey};
 
 /// The readable part of an event store.
@@ -104,6 +106,22 @@ impl Salvaged {
         };
         state.segments.iter().map(summarize).collect()
     }
+}
+
+/// The payloads that can be read from these bytes, which are what is left of a segment or a page file.
+pub(crate) fn intact_payloads(
+    file: &FileInfo,
+    bytes: &[u8],
+) -> Result<BTreeMap<PayloadKey, Payload>, StorageError> {
+    let memory = MemDisk::new();
+    memory.make_dir(DIR).map_err(StorageError::io(format!("reading {}", file.name)))?;
+    files::create(&memory, &file.name, bytes)?;
+    let info = SegmentInfo { file: file.clone(), events: 0 };
+    let (segment, _) = Segment::salvage(&memory, &file.name, Some(info))?;
+    let keys = Vec::from_iter(segment.keys.iter());
+    let mut reader = Reader::new(&memory);
+    let read = |at: usize| Some((keys[at], reader.event(&segment, &keys[at..]).ok()?.1));
+    Ok((0..keys.len()).filter_map(read).collect())
 }
 
 fn named_snapshots(

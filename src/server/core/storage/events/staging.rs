@@ -12,7 +12,7 @@
 //! segments that lie beyond the newest snapshot. The snapshot file differs between senders, so a
 //! partial one is resumed only if the same file is offered again.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,14 +21,16 @@ use super::files::{self, DIR, FileInfo};
 use super::keys::Keys;
 use super::manifest::SegmentInfo;
 use super::orphans::OrphanFiles;
+use super::pages::{PageFile, PageFiles, page_of};
 use super::record;
+use super::salvage::intact_payloads;
 use super::segment::Segment;
 use super::snapshot::{self, Snapshot, SnapshotInfo};
 use super::store::{EventStore, FileGuard, State};
 use super::writer::SegmentWriter;
 use crate::core::storage::error::StorageError;
 use crate::support::planted::{Bug, planted};
-use crate::types::limits;
+use crate::types::{Payload, PayloadKey, limits};
 
 /// A snapshot that is being received.
 pub struct Staging {
@@ -257,6 +259,50 @@ impl Staging {
         let guard = self.store.pin_files(segments.iter().map(|s| s.info.file.clone()).collect());
         let guards = [Some(guard), self.page_pins.take()];
         Ok(Received { store: self.store.clone(), snapshot, segments, _guards: guards })
+    }
+
+    /// Stores the payloads that are left of a damaged file, for [`Staging::install_remains`].
+    pub(crate) fn keep_remains(
+        &mut self,
+        payloads: BTreeMap<PayloadKey, Payload>,
+    ) -> Result<(), StorageError> {
+        let new = self.store.missing(&payloads.keys().copied().collect());
+        for (key, payload) in payloads.into_iter().filter(|(key, _)| new.contains(*key)) {
+            self.writer.put(key, payload)?;
+        }
+        self.keep()
+    }
+
+    /// Installs the snapshot's state with the payloads that have arrived. A page that lacks a file has the rest of
+    /// its payloads in segments. The caller must give up the missing events.
+    pub(crate) fn install_remains(mut self) -> Result<SnapshotInfo, StorageError> {
+        let (store, name) = (self.store.clone(), self.image.name.clone());
+        let absent = || StorageError::corrupt(format!("snapshot {name}"), "it has not arrived");
+        let arrived = self.opened.clone().ok_or_else(absent)?;
+        let damaged: BTreeSet<_> =
+            self.missing_pages.keys().filter_map(|name| page_of(name)).collect();
+        let (others, whole): (Vec<PageFile>, Vec<PageFile>) =
+            arrived.pages.all().iter().cloned().partition(|file| damaged.contains(&file.page));
+        for file in others {
+            if !self.missing_pages.contains_key(file.name()) {
+                let failed = StorageError::io(format!("reading {}", file.name()));
+                let bytes = store.disk().read_all(&files::path(file.name())).map_err(failed)?;
+                self.keep_remains(intact_payloads(&file.info.file, &bytes)?)?;
+            }
+        }
+        let part = files::part(&name);
+        let machine = snapshot::read_machine_at(store.disk(), &part, &name)?;
+        store.disk().remove(&part).map_err(StorageError::io(format!("removing {part}")))?;
+        let segments = store.state().segments.clone();
+        let held = Keys::union(segments.iter().map(|segment| &segment.keys));
+        let head = (arrived.info.last, arrived.info.meta.clone(), held, PageFiles::new(whole));
+        let written = Snapshot::write(store.disk(), store.next_snapshot_name(), head, &machine)?;
+        let info = written.info.clone();
+        // The commit then deletes the other files of the damaged pages.
+        drop(self);
+        let _commit = store.lock_commit();
+        store.commit(State { current: Some(Arc::new(written)), previous: None, segments })?;
+        Ok(info)
     }
 
     /// Whether the store already has this exact file.
