@@ -175,6 +175,12 @@ impl Publisher {
         state.conversation.lane(self.key).map_or(0, |lane| lane.next_sequence())
     }
 
+    /// Gives the next event this higher sequence. It does nothing while an event lacks its outcome.
+    #[doc(hidden)]
+    pub fn skip_to(&self, sequence: u64) {
+        self.on_lane(|lane| lane.skip_to(sequence));
+    }
+
     /// Publishes an event and waits for its outcome. To keep many events in flight, call it
     /// concurrently or use [`Publisher::send`].
     ///

@@ -125,10 +125,11 @@ pub struct Publish {
     /// Give events that were rescued from a diverged node a new source, so that receivers do not
     /// take them for repeats: /clusters/… becomes /rescued/…. A publisher's own source stays.
     /// On a channel with keep_last, an event is left out and named if its subject has a newer value.
+    /// If it is repeated with the output of `events ls --for-rescue`, it adds only the missing events.
     #[arg(long, requires = "cloud_event")]
     pub rescued: bool,
-    /// Give the rescued events only to this proxy, as after a purge of it; the others skip them. They
-    /// count as no duplicates, and replace no subject's event. Needs the right to manage the channel.
+    /// Give the rescued events only to this proxy, as after a purge of it; the others skip them. Their ids
+    /// make them no duplicates, and they replace no subject's event. Needs the right to manage the channel.
     #[arg(long, value_name = "PROXY", requires = "rescued", conflicts_with = "lane")]
     pub only_proxy: Option<Name>,
     /// Print only the summary, not a line per event.

@@ -32,9 +32,7 @@ async fn list(common: &Common, flags: &EventsLs) -> Result<(), Failure> {
     let EventsLs { channel, max, .. } = flags;
     let mut query = query(&flags.selection, flags.from)?;
     if flags.for_rescue {
-        let are_pending = query.proxy.is_some();
-        return super::rescue::save(channel, Pages::new(common, channel, query)?, are_pending)
-            .await;
+        return super::rescue::save(common, channel, query).await;
     }
     query.max = Some(*max);
     let printer = Printer { common, flags: &flags.format, channel, single: *max == 1 };

@@ -5,6 +5,7 @@ pub mod form;
 pub mod input;
 pub mod records;
 pub mod report;
+pub mod saved;
 mod times;
 mod waiting;
 
@@ -21,6 +22,7 @@ use self::form::EventFormat;
 use self::input::Input;
 use self::records::{Records, too_large};
 use self::report::Report;
+use self::saved::Saved;
 use self::waiting::WaitNotes;
 use super::rescue::{self, LastValues};
 use crate::args::{Common, Publish};
@@ -43,19 +45,27 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
         return expect::publish(common, flags, supply, version).await;
     }
     let client = connect::client(common).await?;
+    let last_values = LastValues::of(common, flags).await?;
+    let left_out = last_values.as_ref().map(|values| values.left_out.clone());
+    let source = supply.start(input::event_bytes_max(&client), flags.rescued, last_values);
+    let (rescue_lane, mut source) = match source {
+        Source::Input(input) if flags.rescued && flags.lane.is_none() => {
+            let saved = Saved::begin(input).await;
+            (saved.lane(flags), Source::Saved(saved))
+        }
+        source => (None, source),
+    };
+    let lane = flags.lane.as_ref().or(rescue_lane.as_ref());
     // Events repeated by --count need neither order nor resumption, unless the lane is named.
     let skips_nothing = flags.count.is_none() || flags.lane.is_some();
     let options = PublishOptions {
-        lane: flags.lane.clone().map_or(LaneChoice::Fresh, LaneChoice::Named),
+        lane: lane.cloned().map_or(LaneChoice::Fresh, LaneChoice::Named),
         admin: flags.admin.clone(),
-        first_sequence: flags.sequence,
+        first_sequence: flags.sequence.or(rescue_lane.is_some().then_some(1)),
         deadline: connect::timeout(common)?,
         ends_at_deadline: skips_nothing,
         ..PublishOptions::default()
     };
-    let last_values = LastValues::of(common, flags).await?;
-    let left_out = last_values.as_ref().map(|values| values.left_out.clone());
-    let mut source = supply.start(input::event_bytes_max(&client), flags.rescued, last_values);
     let mut waiting = WaitNotes::new(&client, options.deadline);
     let mut opening = pin!(client.publisher(flags.channel.clone(), options));
     let publisher = loop {
@@ -68,18 +78,21 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     if let Some(proxy) = &flags.only_proxy {
         connect::admin(common)?.restrict_lane(&flags.channel, proxy, publisher.lane()).await?;
     }
+    if let Some(lane) = &rescue_lane {
+        saved::keep_lane(common, &flags.channel, lane.clone()).await?;
+    }
     if skips_nothing {
         publisher.end_at_refusal();
     }
     note_best_effort(&publisher);
     let mut report = Report::new(common.output, flags.quiet, &publisher);
-    let pumped = pump(&publisher, &mut source, &mut report, &mut waiting).await;
+    let pumped = pump_all(&publisher, &mut source, &mut report, &mut waiting).await;
     report.left_out = left_out.map_or(0, |count| count.load(Ordering::Relaxed));
     let exit = report.end(pumped.map_err(|failure| match flags.file {
         Some(_) => as_usage(failure),
         None => failure,
     }));
-    if flags.lane.is_none() {
+    if lane.is_none() {
         let _ = tokio::time::timeout(CLOSE_WAIT, publisher.close()).await;
     }
     Ok(exit)
@@ -104,6 +117,22 @@ fn as_usage(failure: Failure) -> Failure {
     }
 }
 
+/// Sends all events. Saved ones have gaps in their sequences, at which the lane must be empty.
+async fn pump_all(
+    publisher: &Publisher,
+    source: &mut Source,
+    report: &mut Report,
+    waiting: &mut WaitNotes,
+) -> Result<(), Failure> {
+    loop {
+        pump(publisher, source, report, waiting).await?;
+        match source {
+            Source::Saved(saved) if saved.is_at_gap() => saved.pass_gap(publisher)?,
+            _ => return Ok(()),
+        }
+    }
+}
+
 /// Sends events and reads their outcomes concurrently. However the input ends, this waits for the
 /// outcomes of all events sent before.
 async fn pump(
@@ -112,7 +141,7 @@ async fn pump(
     report: &mut Report,
     waiting: &mut WaitNotes,
 ) -> Result<(), Failure> {
-    let first = publisher.next_sequence();
+    let first = publisher.next_sequence() - report.answered();
     let has_unanswered = |report: &Report| first + report.answered() < publisher.next_sequence();
     let mut sending = pin!(Fuse::terminated());
     let mut ticks = tokio::time::interval(waiting::TICK);
@@ -218,6 +247,7 @@ enum Source {
         left: u64,
     },
     Input(Input),
+    Saved(Saved),
 }
 
 impl Source {
@@ -234,6 +264,7 @@ impl Source {
                 Some(items) => Ok(Some(report.expect(items))),
                 None => input.outcome().map(|()| None),
             },
+            Source::Saved(saved) => saved.next(report).await,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The rescue of events from a diverged node: `events ls --for-rescue` saves them, and
+//! The rescue of events from a diverged node or a restored copy: `events ls --for-rescue` saves them, and
 //! `pub --rescued` publishes them without reverting a subject's last value.
 //!
 //! A saved event with a subject carries the time at which it was first accepted. It keeps that field
@@ -11,9 +11,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use aqueduct_pure::filter::Origin;
 use tokio::runtime::Handle;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::events::pages::Pages;
 use super::publish::records::Record;
+use super::publish::saved::Mark;
 use super::receive::{rfc3339, say};
 use crate::args::{Common, Publish};
 use crate::client::AdminError;
@@ -23,7 +25,7 @@ use crate::support::exit::Failure;
 use crate::support::output;
 use crate::types::unstable::FIRST_ACCEPTED;
 use crate::types::{CloudDefaults, Code, Event, Name, QosKey, Value, advice};
-use crate::wire::admin::Target;
+use crate::wire::admin::{EventQuery, Target};
 
 fn first_accepted(event: &Event) -> Option<u64> {
     event.header.fields.iter().find_map(|(name, value)| match value {
@@ -33,12 +35,17 @@ fn first_accepted(event: &Event) -> Option<u64> {
 }
 
 /// Prints the events of all pages as CloudEvents, for `pub --rescued`. The replays of dead letters would be
-/// published as second events, so they are left out, unless the events `are_pending` for a proxy.
-pub async fn save(channel: &Name, mut pages: Pages, are_pending: bool) -> Result<(), Failure> {
+/// published as second events, so they are left out, unless the query is for a proxy's pending events.
+pub async fn save(common: &Common, channel: &Name, query: EventQuery) -> Result<(), Failure> {
+    let (are_pending, selection) = (query.proxy.is_some(), output::to_json(&query, false));
+    let mut pages = Pages::new(common, channel, query)?;
     let (mut saved, mut replays) = (0, 0);
     while let Some(page) = pages.next().await? {
         let origin =
             Origin::restored(page.cluster_id, channel, page.channel_id, &page.predecessors);
+        // Each copy of the same moment gives the same rescue, although it has another cluster id.
+        let moment = origin.source(page.end.saturating_sub(1));
+        let rescue = xxh3_64(format!("{moment} {} {selection}", page.end).as_bytes());
         let mut lines = String::new();
         for retained in &page.events {
             if retained.replay_of.is_some() && !are_pending {
@@ -50,6 +57,7 @@ pub async fn save(channel: &Name, mut pages: Pages, are_pending: bool) -> Result
                 let accepted = Value::Text(retained.accepted_us.to_string());
                 event.header.fields.push((FIRST_ACCEPTED.into(), accepted));
             }
+            Mark { rescue, seq: retained.seq }.put(&mut event);
             let source = origin.source(retained.seq);
             lines +=
                 &event.to_cloud_event_json(CloudDefaults::in_channel(&event, retained.seq, source));

@@ -175,6 +175,13 @@ impl Lane {
         self.base + self.queue.len() as u64
     }
 
+    /// Gives up the sequences before this one, if no event is queued.
+    pub(in crate::client) fn skip_to(&mut self, sequence: u64) {
+        if self.queue.is_empty() {
+            self.base = self.base.max(sequence);
+        }
+    }
+
     /// The retryable rejection that is holding up the lane, such as `channel_full`.
     pub fn hindrance(&self) -> Option<&Rejection> {
         self.flow.last_refusal()

@@ -38,7 +38,7 @@ fn test_stdin(flags: &FilterTest, tester: &mut Tester) -> Result<(), Failure> {
     let records = Records::new(input::open(None)?, Framing::Json, bytes_max);
     let max = flags.max.and_then(|max| usize::try_from(max).ok()).unwrap_or(usize::MAX);
     for record in records.take(max) {
-        let Item { position, event } = EventFormat::CloudEvent.item(record?, bytes_max)?;
+        let Item { position, event, .. } = EventFormat::CloudEvent.item(record?, bytes_max)?;
         if !tester.test(Place::Line(position.line), &Subject::new(&event, &origin, 0))? {
             break;
         }

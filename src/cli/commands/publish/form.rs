@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::records::{Framing, InputPosition, Record, too_large};
+use super::saved::Mark;
 use super::times;
 use crate::args::Publish;
 use crate::support::exit::Failure;
@@ -13,6 +14,8 @@ use crate::types::{DedupKey, Event, EventBytes, Header, Name, OrderKey, Recipien
 pub struct Item {
     pub position: InputPosition,
     pub event: EventBytes,
+    /// Only a rescued event can have one.
+    pub mark: Option<Mark>,
 }
 
 /// How input bytes become an event.
@@ -85,12 +88,17 @@ impl EventFormat {
 
     /// Encodes the bytes as an event, or says why they are invalid.
     pub fn event(&self, body: Vec<u8>) -> Result<EventBytes, String> {
-        let event = match self {
+        self.marked_event(body).map(|(event, _)| event)
+    }
+
+    fn marked_event(&self, body: Vec<u8>) -> Result<(EventBytes, Option<Mark>), String> {
+        let mut event = match self {
             EventFormat::Body(like) => Event { body: body.into(), ..(**like).clone() },
             EventFormat::CloudEvent => cloud_event(&body)?,
             EventFormat::Rescued => rescued(cloud_event(&body)?),
         };
-        event.encode().map_err(|why| why.to_string())
+        let mark = matches!(self, EventFormat::Rescued).then(|| Mark::take(&mut event)).flatten();
+        Ok((event.encode().map_err(|why| why.to_string())?, mark))
     }
 
     /// Encodes a record as an event of at most `max` bytes.
@@ -99,11 +107,11 @@ impl EventFormat {
         Record { position, bytes, .. }: Record,
         max: usize,
     ) -> Result<Item, Failure> {
-        let event = self.event(bytes).map_err(|why| position.invalid(why))?;
+        let (event, mark) = self.marked_event(bytes).map_err(|why| position.invalid(why))?;
         if event.len() > max {
             return Err(too_large(position, max));
         }
-        Ok(Item { position, event })
+        Ok(Item { position, event, mark })
     }
 }
 

@@ -74,7 +74,7 @@ impl Report {
 
     /// Records the positions of the events that are sent next, and returns the events.
     pub fn expect(&mut self, items: Vec<Item>) -> Vec<EventBytes> {
-        let note = |Item { position, event }| {
+        let note = |Item { position, event, .. }| {
             self.positions.push_back(position);
             event
         };
