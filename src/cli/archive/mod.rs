@@ -14,6 +14,7 @@ pub mod archiver;
 mod base;
 mod choice;
 pub mod encryption;
+pub mod erasures;
 mod http;
 mod inventory;
 pub mod key_use;

@@ -67,6 +67,10 @@ pub struct Restore {
     /// as index:N [default: the newest].
     #[arg(long, value_name = "TIME|index:N", allow_hyphen_values = true, value_parser = until)]
     pub(crate) until: Option<Until>,
+    /// Bring back the events that were erased after that moment. Otherwise the restore reads the rest of
+    /// the archive, and applies its erasures.
+    #[arg(long)]
+    pub with_erased: bool,
     /// Raise every retention, history_age and keep_last_age to 3650d. Otherwise the node deletes the
     /// history that is past those limits as soon as it starts.
     #[arg(long)]

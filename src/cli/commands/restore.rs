@@ -24,9 +24,13 @@ pub async fn run(common: &Common, flags: &Restore) -> Result<Exit, Failure> {
         let url = Url::parse(&flags.file.to_string_lossy())?;
         let keys = Keys::read(flags.key_file.as_deref())?;
         let mut reader = Reader::open(&url, flags.cluster, flags.cloud_credentials, keys).await?;
-        reader
+        let mut restoring = reader
             .restore(flags.until.unwrap_or(Until::Newest), &flags.data_dir, flags.give_up_lost)
-            .await?
+            .await?;
+        if !flags.with_erased {
+            reader.erase_later(&mut restoring).await?;
+        }
+        restoring
     } else {
         read_backup(flags)?
     };
@@ -149,6 +153,7 @@ fn text(report: &RestoreReport) -> String {
             advice!(limit_age, limit.channel, setting)
         ));
     }
+    lines.extend(crate::archive::erasures::lines(&report.later_erasures));
     lines.extend(release::held_lines(&report.held));
     lines.push(format!(
         "{} is now node {node_id} of the new cluster {cluster_id}.",
@@ -200,6 +205,7 @@ mod tests {
             age_limits: Vec::new(),
             keeps_history: false,
             as_copy: false,
+            later_erasures: Default::default(),
             held: Default::default(),
         })
     }

@@ -14,8 +14,8 @@ use crate::args::{Common, Publish};
 use crate::client::{AdminError, Publisher};
 use crate::support::exit::Failure;
 use crate::support::{connect, output};
-use crate::types::{Code, Event, EventBytes, Name, QosSpec, Seq, Value, limits};
-use crate::wire::admin::Target;
+use crate::types::{Code, Event, EventBytes, Name, Seq, Value, limits};
+use crate::wire::admin::{QosSpec, Target};
 
 /// The field in which a saved event has its mark.
 const FIELD: &str = "aqrescue";

@@ -164,7 +164,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    fn remove_schedule(&mut self, channel: ChannelId, name: &Name) -> Answer {
+    pub(super) fn remove_schedule(&mut self, channel: ChannelId, name: &Name) -> Answer {
         let removed = self.schedules_mut().remove(&(channel, name.clone()));
         removed.map(|_| Reply::Done).ok_or_else(|| unknown_schedule(name))
     }

@@ -8,7 +8,7 @@ use super::step::Answer;
 use crate::leases::DELETED_TEXT;
 use crate::machine::old_rules::OldRule;
 use crate::machine::rejections::unknown_channel;
-use crate::machine::{Channel, Machine, Publish, Reply, Settled, events};
+use crate::machine::{Channel, Command, Machine, Publish, Reply, Settled, events};
 use crate::types::unstable::read_job;
 use crate::types::{
     ChannelId, Code, Name, Outcome, QosKey, Rejection, Route, Seq, SeqRanges, advice, limits,
@@ -78,6 +78,29 @@ impl Machine {
             }
         }
         jobs.into_iter().for_each(|(queue, seqs)| self.note_erased(queue, seqs));
+    }
+
+    /// Repeats an erasure in the state that a restore is about to write, and returns the number of erased events.
+    /// The cluster has permitted it, so no protection applies. The pages of the events must not be sealed.
+    pub fn erase_offline(&mut self, id: ChannelId, named: &SeqRanges) -> Result<u64, Rejection> {
+        self.run_offline(&Command::BeginProtocol18)?;
+        let mut seqs = named.iter().flat_map(|range| range.first..=range.last);
+        let mut count = 0;
+        loop {
+            let part = SeqRanges::from_iter(seqs.by_ref().take(limits::PAGE_EVENTS as usize));
+            if let Reply::Settled(erased) = self.erase_events(id, &part)? {
+                count += erased.settled;
+            }
+            if part.is_empty() {
+                self.count_bytes(id);
+                return Ok(count);
+            }
+        }
+    }
+
+    /// The same, for a schedule that an erasure has removed.
+    pub fn remove_schedule_offline(&mut self, id: ChannelId, name: &Name) -> Result<(), Rejection> {
+        self.remove_schedule(id, name).map(drop)
     }
 
     fn erase_events(&mut self, id: ChannelId, named: &SeqRanges) -> Answer {

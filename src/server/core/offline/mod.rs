@@ -20,6 +20,7 @@ mod dump;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod held;
+mod later_erasures;
 mod recover;
 mod reinit;
 mod replay;
@@ -41,6 +42,7 @@ pub use dump::{
     dump_log, dump_store,
 };
 pub use held::held_in;
+pub use later_erasures::{ErasureReport, LaterErasures};
 pub use recover::recover_as;
 pub use recover::{
     Destination, LogExtent, LostEvents, RecoveredChannel, Recovery, SourceNode, recover,

@@ -13,18 +13,19 @@ use super::archive::{ArchivedEntry, ArchivedLog};
 use super::archive_replay::{ArchiveReplay, ReplayError};
 use super::backup::{BackupHead, BackupReader};
 use super::held::held_in;
+use super::later_erasures::{ErasureReport, LaterErasures};
 use super::recover::{LostEvents, RecoveredChannel, channels};
 use super::reinit::{FirstMember, NewCluster};
 use super::salvage::Salvage;
 use crate::core::consensus::Member;
 use crate::core::consensus::PayloadError;
-use crate::core::consensus::stored::{EntryEvents, Sources, add_payloads};
+use crate::core::consensus::stored::{EntryEvents, Sources, add_payloads, log_id};
 use crate::core::machine::{AgeLimit, Machine};
 use crate::core::storage::{
     EventStore, FileInfo, NestedStaging, NewDataDir, Staging, StorageError,
 };
 use crate::support::env::disk::{Disk, RealDisk};
-use crate::types::{ClusterId, Name, NodeId, Payload, PayloadKey, Seq, Timestamp};
+use crate::types::{ClusterId, EntryId, Name, NodeId, Payload, PayloadKey, Seq, Timestamp};
 use crate::wire::admin::Held;
 
 /// The memory of applied entries after which their payloads go into a snapshot.
@@ -59,6 +60,7 @@ pub struct RestoreReport {
     /// Whether those have been raised.
     pub keeps_history: bool,
     pub as_copy: bool,
+    pub later_erasures: ErasureReport,
     #[serde(flatten)]
     pub held: Held,
 }
@@ -147,6 +149,8 @@ impl Installing {
             replay,
             recent: BTreeMap::new(),
             recent_bytes: 0,
+            erasures: ErasureReport::default(),
+            erased_after: None,
             snapshot_every_bytes: SNAPSHOT_EVERY_BYTES,
             salvage,
             lost: Vec::new(),
@@ -163,6 +167,9 @@ pub struct Restoring {
     /// The entries since the last snapshot, which have the only copies of their payloads.
     recent: BTreeMap<u64, ArchivedEntry>,
     recent_bytes: usize,
+    erasures: ErasureReport,
+    /// The old cluster's last entry, if the state has gone past it for the later erasures.
+    erased_after: Option<u64>,
     pub(super) snapshot_every_bytes: usize,
     /// Is set while the state may have events without a payload.
     salvage: Option<Salvage>,
@@ -191,6 +198,32 @@ impl Restoring {
     pub fn give_up_lost(&mut self) -> Result<(), OfflineError> {
         if let Some(salvage) = self.salvage.take() {
             self.lost = salvage.give_up(&mut self.replay.machine)?;
+        }
+        Ok(())
+    }
+
+    /// Begins the search for the erasures after the state.
+    pub fn later_erasures(&self) -> LaterErasures {
+        LaterErasures::after(&self.replay.machine)
+    }
+
+    /// Applies them, and takes their events out of the files. No more of the log can follow.
+    pub fn erase(&mut self, erasures: LaterErasures) -> Result<(), OfflineError> {
+        let read = |key| {
+            let payload = read_payloads(&self.recent, &self.fresh.events, &[key], false).remove(0);
+            payload.map_err(|error| OfflineError::Unsound(error.to_string()))
+        };
+        if !erasures.apply(&mut self.replay.machine, &read, &mut self.erasures)? {
+            return Ok(());
+        }
+        // The store takes no second snapshot of one index.
+        let last = self.replay.last();
+        self.erased_after = Some(last.index);
+        self.replay.machine.pass(last.index + 1);
+        self.replay.header.last = Some(log_id(EntryId { index: last.index + 1, ..last }));
+        self.snapshot()?;
+        for name in self.fresh.events.begin_erasure()? {
+            self.fresh.events.rewrite(&[name], &[])?;
         }
         Ok(())
     }
@@ -249,7 +282,7 @@ impl Restoring {
         if !self.recent.is_empty() {
             self.snapshot()?;
         }
-        let last_index = self.replay.last().index;
+        let last_index = self.erased_after.unwrap_or(self.replay.last().index);
         let ArchiveReplay { mut machine, header, .. } = self.replay;
         machine.record_predecessor(self.head.cluster_id);
         let age_limits = machine.age_limits();
@@ -276,6 +309,7 @@ impl Restoring {
             age_limits,
             keeps_history,
             as_copy: cluster.is_copy,
+            later_erasures: self.erasures,
             held: held_in(&machine),
         };
         staging.map(|staging| staging.place_and(|| show(&report))).transpose()?;
