@@ -14,6 +14,8 @@ pub const STREAM_IDS: Feature = Feature::new(19);
 pub const FINISH_UPGRADE: Feature = Feature::new(19);
 /// The admin operation `redefine` may add bridges.
 pub const BRIDGES_IN_STEPS: Feature = Feature::new(19);
+/// The admin operation `node_log`.
+pub const NODE_LOG: Feature = Feature::new(19);
 
 /// Something that only peers of a later protocol version have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -76,7 +76,8 @@ async fn archive(common: &Common, flags: &ArchiveRun) -> Result<(), Failure> {
     };
     let level = if flags.once { "warn,tarpc=off" } else { "info,tarpc=off,object_store=warn" };
     telemetry::start(common.log.as_deref().unwrap_or(level)).map_err(Failure::usage)?;
-    let Some(taken) = archiver::run(common, &settings, &mut Shutdown::catch()?).await? else {
+    let mut shutdown = Shutdown::catch_for_work(archiver::STOP_GRACE)?;
+    let Some(taken) = archiver::run(common, &settings, &mut shutdown).await? else {
         return if flags.once { Err(anyhow::anyhow!("interrupted").into()) } else { Ok(()) };
     };
     let url = settings.url.to_string();

@@ -150,11 +150,25 @@ fn archives(archives: &[ArchiveReport]) -> String {
     }
     let mut table = output::table(&["archive", "restorable until", "lag"]);
     let mut warnings = String::new();
-    for ArchiveReport { url, restorable_until_ms, lag_ms, is_late, .. } in archives {
+    for archive in archives {
+        let ArchiveReport { url, restorable_until_ms, lag_ms, is_late, .. } = archive;
         let lag =
             humantime::format_duration(std::time::Duration::from_secs(lag_ms / 1000)).to_string();
-        let until = restorable_until_ms.map_or("no base yet".into(), output::time);
+        let none = if archive.lacks_objects { "lacks objects" } else { "no base yet" };
+        let until = restorable_until_ms.map_or(none.into(), output::time);
         table.add_row([url, &until, &lag]);
+        if archive.lacks_objects {
+            warnings += &warning(
+                &format!("the archive {url} lacks objects that its newest moment needs"),
+                "read the archiver's log, and find out what has deleted them",
+            );
+        }
+        if let Some(cause) = &archive.pruning_failure {
+            warnings += &warning(
+                &format!("the archive {url} is not pruned: {cause}"),
+                "correct that, because erased events stay in the archive until it is pruned",
+            );
+        }
         if *is_late {
             let hint = format!(
                 "read the archiver's log, or start it with {}; if the archive is no longer wanted, run {}",

@@ -45,6 +45,20 @@ pub fn seconds(what: &str, value: f64) -> Result<Duration, Failure> {
         .map_err(|_| Failure::usage(format!("{what} {value} is not a number of seconds")))
 }
 
+static TOKENS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+static NETWORKS: Mutex<BTreeMap<PathBuf, Network>> = Mutex::new(BTreeMap::new());
+
+/// Makes later clients use what `--token-file` and `--ca-file` have now. A pipe cannot be read again.
+pub fn read_files_again(common: &Common) {
+    let is_file = |path: &&PathBuf| path.is_file();
+    if let Some(path) = common.token_file.as_ref().filter(is_file) {
+        TOKENS.lock().remove(path);
+    }
+    if let Some(path) = common.ca_file.as_ref().filter(is_file) {
+        NETWORKS.lock().remove(path);
+    }
+}
+
 /// Reads a file at most once. A command connects several times, and the file may be a pipe.
 fn read_once<T: Clone>(
     known: &Mutex<BTreeMap<PathBuf, T>>,
@@ -59,14 +73,12 @@ fn read_once<T: Clone>(
 
 /// The token from `--token-file`; empty without that option.
 pub fn token(common: &Common) -> Result<String, Failure> {
-    static TOKENS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
     let Some(path) = &common.token_file else { return Ok(String::new()) };
     read_once(&TOKENS, path, token::read)
 }
 
 /// The network that dials `--servers`, and trusts the certificates of `--ca-file`.
 pub fn network(common: &Common) -> Result<Network, Failure> {
-    static NETWORKS: Mutex<BTreeMap<PathBuf, Network>> = Mutex::new(BTreeMap::new());
     let Some(path) = &common.ca_file else { return Ok(Network::default()) };
     read_once(&NETWORKS, path, |path| {
         Network::with_ca_file(path).map_err(|error| Failure::usage(error.message).hint(error.hint))

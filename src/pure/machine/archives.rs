@@ -18,6 +18,10 @@ crate::machine::commands! { |machine, place|
         run: machine.forget_archive(url),
         since: 18, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
     }
+    NoteArchiveTroubles { url, troubles } => {
+        run: machine.note_archive_troubles(url, troubles),
+        since: 19, size: Small, page: None, protection: Ok(()), removes: None, stores: [], best_effort: None,
+    }
 }
 
 /// An archiver's report. Its times are those of the log.
@@ -46,6 +50,21 @@ impl ArchiveRecord {
     pub fn lag_ms(&self, now: Timestamp) -> u64 {
         now.millis_since(self.restorable.unwrap_or(self.first_noted))
     }
+
+    /// What still holds of the record under these troubles.
+    pub fn despite(mut self, troubles: &ArchiveTroubles) -> ArchiveRecord {
+        self.restorable = self.restorable.filter(|_| !troubles.lacks_objects);
+        self
+    }
+}
+
+/// What is wrong with an archive, as an archiver has last reported.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveTroubles {
+    /// Whether the store lacks objects that the newest moment needs.
+    pub lacks_objects: bool,
+    /// Why old moments are not deleted.
+    pub pruning_failure: Option<String>,
 }
 
 pub(super) type Archives = BTreeMap<String, ArchiveRecord>;
@@ -54,6 +73,11 @@ impl Machine {
     /// The archives, by URL.
     pub fn archives(&self) -> impl Iterator<Item = (&String, &ArchiveRecord)> {
         self.archives.iter()
+    }
+
+    /// What is wrong with the archive at `url`.
+    pub fn archive_troubles(&self, url: &str) -> ArchiveTroubles {
+        self.archive_troubles.get(url).cloned().unwrap_or_default()
     }
 
     fn note_archive(&mut self, note: &ArchiveNote) -> Result<Reply, Rejection> {
@@ -77,7 +101,30 @@ impl Machine {
         Ok(Reply::Done)
     }
 
+    fn note_archive_troubles(
+        &mut self,
+        url: &str,
+        troubles: &ArchiveTroubles,
+    ) -> Result<Reply, Rejection> {
+        // The archive may have been forgotten since its note.
+        if self.archives.contains_key(url) && *troubles != ArchiveTroubles::default() {
+            self.archive_troubles.insert(url.into(), troubles.clone());
+        } else {
+            self.archive_troubles.remove(url);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// A restored cluster gets a new folder in each archive, which has nothing yet. The lags go on growing.
+    pub(super) fn begin_archives_again(&mut self) {
+        self.archive_troubles.clear();
+        for record in self.archives.values_mut() {
+            record.first_noted = record.restorable.take().unwrap_or(record.first_noted);
+        }
+    }
+
     fn forget_archive(&mut self, url: &str) -> Result<Reply, Rejection> {
+        self.archive_troubles.remove(url);
         self.archives.remove(url).map(|_| Reply::Done).ok_or_else(|| {
             Rejection::new(Code::BadRequest, format!("the cluster knows no archive at {url}"))
                 .hint(concat!(advice!(status), " lists the archives"))
@@ -86,6 +133,8 @@ impl Machine {
 
     /// The terms of the archives in the state hash.
     pub(super) fn archive_terms(&self) -> impl Iterator<Item = u64> {
-        self.archives.iter().map(|archive| state_hash::of_value(HashKind::Archive, &archive))
+        let records = self.archives.iter().map(|it| state_hash::of_value(HashKind::Archive, &it));
+        let troubles = self.archive_troubles.iter();
+        records.chain(troubles.map(|it| state_hash::of_value(HashKind::ArchiveTroubles, &it)))
     }
 }

@@ -20,6 +20,7 @@ impl Machine {
     pub fn hold_cluster(&mut self) -> Result<(), Rejection> {
         self.run_offline(&Command::BeginProtocol19)?;
         self.is_held = true;
+        self.begin_archives_again();
         Ok(())
     }
 

@@ -101,7 +101,7 @@ mod webhooks;
 
 pub use access_keys::KeyRecord;
 pub use admin::{Admin, Admins};
-pub use archives::{ArchiveNote, ArchiveRecord};
+pub use archives::{ArchiveNote, ArchiveRecord, ArchiveTroubles};
 pub use batch::BatchError;
 pub use block::{
     EVENT_PREFIX_BYTES, PayloadLocation, block_holds, events, payload_location, payload_locations,

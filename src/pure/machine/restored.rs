@@ -117,6 +117,7 @@ impl Machine {
     /// The archives are the original's too.
     pub fn make_copy(&mut self, cluster: ClusterId) {
         self.archives.clear();
+        self.archive_troubles.clear();
         for bridge in self.bridges.values_mut().map(Arc::make_mut) {
             // The tag names its proxies and lanes at the peer. Those of the old tag are the original's.
             bridge.spec.tag ^= cluster.0;

@@ -58,6 +58,8 @@ pub struct Machine {
     pub(super) stack_traces: Arc<Vec<super::StackTrace>>,
     pub(super) cancelled_jobs: super::cancelled_jobs::Notes,
     pub(super) archives: super::archives::Archives,
+    /// By URL, for those of `archives` that have any.
+    pub(super) archive_troubles: BTreeMap<String, super::ArchiveTroubles>,
     /// The lanes whose events go to one proxy only. It may have lanes that have ended.
     pub(super) restricted_lanes: BTreeMap<LaneId, Name>,
     /// Whether the cluster was restored or recovered, and waits for its release.
@@ -119,6 +121,7 @@ impl Machine {
             stack_traces: Arc::default(),
             cancelled_jobs: BTreeMap::new(),
             archives: BTreeMap::new(),
+            archive_troubles: BTreeMap::new(),
             restricted_lanes: BTreeMap::new(),
             is_held: false,
             level: ProtocolLevel::V12,

@@ -80,6 +80,7 @@ pub(super) enum HashKind {
     Archive = 106,
     RestrictedLane = 107,
     Erased = 108,
+    ArchiveTroubles = 109,
     Unclaimed = 115,
     PassedOver = 116,
     SpentJobs = 120,

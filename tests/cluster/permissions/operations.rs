@@ -216,6 +216,7 @@ pub fn table() -> Vec<(&'static str, Value, Grant)> {
         ("BackupPiece", json!({"backup": 1, "file": "missing", "offset": 0}), OPERATE),
         ("BackupHasRemoved", json!({"backup": 1}), OPERATE),
         ("BackupLog", none(), OPERATE),
+        ("NodeLog", json!({"after": 1}), OPERATE),
         (
             "NoteArchive",
             json!({"url": "file:///noted", "progress": {"index": 1, "time": 1}}),

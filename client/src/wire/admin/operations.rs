@@ -982,9 +982,9 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Reads applied log entries after the index `after`, in the form in which an archive stores them. Without
-    /// that index, or if the log does not have it, the piece has no entries and says where the log ends.
+    /// that index, or if no member's log has it, the piece has no entries and says where the log ends.
     #[doc(hidden)]
-    pub fn backup_log(after: Option<u64>) -> Answer<BackupPiece> = BackupLog {
+    pub fn backup_log(after: Option<u64>) -> Answer<LogPiece> = BackupLog {
         kind: Read, on: Leader, needs: Operator, record: None, outcome: None, draft: None,
         handler: call.changed(admin.backup_log(after).await)
     }
@@ -1043,5 +1043,13 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
         needs: Operator, record: performed(Other("protocol"), "changed", None, &"protocol"),
         outcome: Some(Protocol(&answer.value)), draft: None,
         handler: call.changed(admin.finish_upgrade().await)
+    }
+
+    /// Like `backup_log`, from the receiving node's own log. `None` if that has no entry after `after`.
+    #[doc(hidden)]
+    pub fn node_log(after: u64) -> Option<LogPiece> = NodeLog {
+        kind: Read, on: Receiver, since: Some(($crate::wire::features::NODE_LOG, "reading one node's log")),
+        needs: Operator, record: None, outcome: None, draft: None,
+        handler: admin.node_log(after).await
     }
 }}}

@@ -245,10 +245,11 @@ impl Received {
 
 impl ReplyForm {
     async fn encode(&self, mut response: AdminServiceResponse) -> io::Result<Vec<u8>> {
-        use AdminServiceResponse::{BackupLog, BackupPiece, DeadLetter};
+        use AdminServiceResponse::{BackupLog, BackupPiece, DeadLetter, NodeLog};
         response.retain_known_properties(self.protocol);
         // serde_json scans a whole string before it writes any of it, and so before the limit applies.
-        let has_long_string = matches!(response, BackupLog(_) | BackupPiece(_) | DeadLetter(_));
+        let has_long_string =
+            matches!(response, BackupLog(_) | NodeLog(_) | BackupPiece(_) | DeadLetter(_));
         let (reply, pages) = (Reply { request_id: self.id, message: Ok(response) }, self.pages);
         if !has_long_string && let Some(text) = encode_reply(&reply, SHORT_BYTES_MAX as u64) {
             return Ok(text);

@@ -625,6 +625,11 @@ pub enum Command {
     BeginProtocol19,
     /// Ends the hold on a restored or recovered cluster, if there is one.
     ReleaseHold,
+    /// Replaces what is known to be wrong with an archive.
+    NoteArchiveTroubles {
+        url: String,
+        troubles: Box<super::ArchiveTroubles>,
+    },
 }
 }
 

@@ -366,4 +366,11 @@ pub(super) const SECTIONS: &[Section] = &[
             take::<TakerSection>(rest)?.restore(machine)
         },
     },
+    // What is wrong with archives.
+    Section {
+        version: 45,
+        is_needed: |machine| !machine.archive_troubles.is_empty(),
+        write: |machine, out| put(out, &machine.archive_troubles),
+        read: |machine, rest| take(rest).map(|read| machine.archive_troubles = read),
+    },
 ];

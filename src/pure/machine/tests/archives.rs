@@ -4,7 +4,7 @@ use super::batch;
 use super::filters::World;
 use super::stored::sample;
 use super::subjects::{CHANNEL, REPLACE, channel, event, next_publish, publish, world_with};
-use crate::machine::{ArchiveNote, Batch, Command, Machine};
+use crate::machine::{ArchiveNote, ArchiveTroubles, Batch, Command, Machine};
 use crate::types::{
     ClusterId, Code, DedupKey, Event, Name, Qos, QosKey, Start, Subscription, Tenure, Timestamp,
     limits,
@@ -53,6 +53,57 @@ fn archives_are_limited_and_a_copy_has_none() {
     world.apply(note("more", 1, None)).unwrap();
     world.machine.make_copy(ClusterId(2));
     assert_eq!(world.machine.archives().count(), 0);
+}
+
+fn troubles() -> ArchiveTroubles {
+    ArchiveTroubles { lacks_objects: true, pruning_failure: Some("refused".into()) }
+}
+
+fn note_troubles(url: &str, troubles: ArchiveTroubles) -> Command {
+    Command::NoteArchiveTroubles { url: url.into(), troubles: Box::new(troubles) }
+}
+
+#[test]
+fn troubles_last_until_they_end_or_their_archive_is_forgotten() {
+    let mut world = world_with(&[]);
+    world.apply(note_troubles("a", troubles())).unwrap();
+    assert_eq!(world.machine.archive_troubles("a"), ArchiveTroubles::default());
+    let forget = Command::ForgetArchive { url: "a".into() };
+    for end in [note_troubles("a", ArchiveTroubles::default()), forget] {
+        world.apply(note("a", 1, Some(0))).unwrap();
+        world.apply(note_troubles("a", troubles())).unwrap();
+        world.apply(note("a", 2, Some(0))).unwrap();
+        assert_eq!(world.machine.archive_troubles("a"), troubles());
+        world.apply(end).unwrap();
+        assert_eq!(world.machine.archive_troubles("a"), ArchiveTroubles::default());
+    }
+}
+
+#[test]
+fn a_restored_cluster_has_no_restorable_moment_and_keeps_its_lag() {
+    let mut world = world_with(&[]);
+    apply_at(&mut world, 1000, note("a", 1, None));
+    apply_at(&mut world, 6000, note("a", 2, Some(5500)));
+    world.machine.hold_cluster().unwrap();
+    let (_, record) = world.machine.archives().next().unwrap();
+    assert_eq!((record.restorable, record.lag_ms(Timestamp(0).plus_millis(7000))), (None, 1500));
+}
+
+#[test]
+fn stored_troubles_of_archives_are_read() {
+    let mut world = world_with(&[]);
+    let command = note_troubles("a", troubles());
+    assert_eq!(command.since(), 19);
+    world.apply(note("a", 1, Some(0))).unwrap();
+    world.apply(command.clone()).unwrap();
+    let entry = batch(Tenure(0), Timestamp(0), vec![command]);
+    assert_eq!(Batch::decode(sample("entry-archive-troubles", &entry.encode()).into()), Ok(entry));
+    let stored = sample("machine-version-45", &world.machine.encode());
+    let machine = Machine::decode(&stored).unwrap();
+    assert_eq!(
+        (stored[4], machine.hash(), machine.archive_troubles("a")),
+        (45, world.machine.hash(), troubles())
+    );
 }
 
 #[test]

@@ -6,11 +6,29 @@ use crate::core::machine::Machine;
 use crate::core::storage::StorageError;
 use crate::support::version;
 use crate::types::{Code, Rejection, Timestamp};
+use crate::wire::admin::EntryMark;
 
 /// A piece ends with the entry by which it exceeds this size.
 const PIECE_BYTES: usize = 4 << 20;
+/// How far before a piece an entry with commands is looked for. Only elections and changes of members have none.
+const MARK_WITHIN: u64 = 16;
+
+impl ArchivedEntry {
+    /// What tells it from an entry of another history, if it has commands.
+    pub fn mark(&self) -> Option<EntryMark> {
+        let stamp = self.stamp()?;
+        Some(EntryMark { index: self.id.index, stamp, crc: crc32fast::hash(&self.entry().body) })
+    }
+}
 
 impl ArchivedLog {
+    /// The mark of the last entry with commands before this piece, if the replica still has it. Blocks.
+    pub(crate) fn follows(&self, replica: &Replica<impl RaftRuntime>) -> Option<EntryMark> {
+        let earlier = (self.after.index.saturating_sub(MARK_WITHIN)..=self.after.index).rev();
+        let read = |index: u64| replica.log().read(index..index + 1, PIECE_BYTES).ok()?.pop();
+        earlier.map_while(read).find_map(|entry| ArchivedEntry::from(entry).mark())
+    }
+
     /// Reads applied entries after an index. If the log lacks that index, the piece has no entries, and begins
     /// at the last applied one. All that was acknowledged before `now` must have been applied. Blocks.
     pub(crate) fn read(

@@ -143,6 +143,9 @@ fn archive_metrics(archives: &[ArchiveReport], sample: &mut Sample) {
         let help = "Age of the newest moment that can be restored from an archive. Only the leader reports it.";
         let labels = [("archive", archive.url.as_str())];
         sample.gauge_of("archive_lag_seconds", help, &labels, archive.lag_ms as f64 / 1000.0);
+        let help = "1 while an archiver fails to delete old moments. Only the leader reports it.";
+        let fails = f64::from(u8::from(archive.pruning_failure.is_some()));
+        sample.gauge_of("archive_pruning_failing", help, &labels, fails);
     }
 }
 

@@ -133,7 +133,7 @@ impl AdminContext {
     }
 }
 
-fn context_until(deadline: Instant) -> Context {
+pub(super) fn context_until(deadline: Instant) -> Context {
     let mut context = Context::current();
     context.deadline = deadline;
     context

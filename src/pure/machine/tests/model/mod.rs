@@ -545,6 +545,7 @@ impl Model {
             Command::ReleaseHold => unreachable!("`restored.rs` tests it"),
             Command::NoteCancelled(_) => unreachable!("`cancelled_jobs.rs` tests it"),
             Command::NoteArchive(_)
+            | Command::NoteArchiveTroubles { .. }
             | Command::ForgetArchive { .. }
             | Command::RestrictLane { .. } => {
                 unreachable!("`archives.rs` tests it")

@@ -51,7 +51,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "BackupBegin BackupPlan BackupPiece BackupHasRemoved BackupEnd",
         "`aqueduct backup` checks and writes the files",
     ),
-    ("BackupLog NoteArchive ForgetArchive", "`aqueduct archive` makes them"),
+    ("BackupLog NodeLog NoteArchive ForgetArchive", "`aqueduct archive` makes them"),
     ("RestrictLane", "a step of `aqueduct pub --only-proxy`"),
     ("Join Promote ReportCluster", "only nodes and member clusters make them"),
     (
