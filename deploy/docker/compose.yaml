@@ -59,7 +59,7 @@ services:
   archive:
     <<: *node
     profiles: [archive]
-    command: archive run "${ARCHIVE_URL:-file:///var/lib/aqueduct/archive}" ${ARCHIVE_FLAGS:-}
+    command: archive run "${ARCHIVE_URL:-file:///var/lib/aqueduct/archive}" ${ARCHIVE_KEY_FILE:+--key-file /run/archive.key} ${ARCHIVE_FLAGS:-}
     # The keys of a bucket are not in .env, which the nodes get too.
     env_file: [.env, secrets/archive.env]
     environment:
@@ -68,7 +68,12 @@ services:
       AQUEDUCT_TOKEN_FILE: /run/secrets/client.token
       # For other commands in this container, such as a restore.
       ARCHIVE_URL: ${ARCHIVE_URL:-file:///var/lib/aqueduct/archive}
-    volumes: ["${ARCHIVE_VOLUME:-archive}:/var/lib/aqueduct", *secrets]
+      ARCHIVE_KEY_FILE: ${ARCHIVE_KEY_FILE:+/run/archive.key}
+    volumes:
+      - ${ARCHIVE_VOLUME:-archive}:/var/lib/aqueduct
+      - *secrets
+      # The key is not among the secrets that the nodes get too. Without one, an empty file stands there.
+      - {type: bind, source: "${ARCHIVE_KEY_FILE:-/dev/null}", target: /run/archive.key, read_only: true}
     # The check looks for a node. `aqueduct status` shows the archive's lag.
     healthcheck: {disable: true}
     mem_limit: 1g

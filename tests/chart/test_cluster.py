@@ -147,7 +147,8 @@ class Cluster(unittest.TestCase):
 
     def test_the_archiver_runs_and_is_not_taken_for_a_node(self) -> None:
         self.install()
-        self.deploy(release="aqueduct", archive={"url": "s3://b/p", "secretName": "keys"})
+        archive = {"url": "s3://b/p", "secretName": "keys", "keySecretName": "key"}
+        self.deploy(release="aqueduct", archive=archive)
         self.machines(ready=4)
         self.await_endpoints("aqueduct", pods(0, 1, 2))
         self.await_endpoints("aqueduct-nodes", pods(0, 1, 2))

@@ -61,6 +61,10 @@ REFUSED: list[tuple[Json, str]] = [
         {"archive": {"url": "s3://b", "secretName": "s", "resources": {"limits": {"cpu": "50m"}}}},
         "archive.resources.requests.cpu is 100m.*above the limit of 50m",
     ),
+    (
+        {"archive": {"url": "s3://b", "keySecretName": "k", "noEncryption": True}},
+        "contradict each other",
+    ),
     ({"archive": {"keep": 7}}, "archive/keep"),
     ({"archive": {"keep": "7"}}, "archive/keep"),
     ({"archive": {"endpoint": "s3.example.com"}}, "archive/endpoint"),
@@ -102,6 +106,7 @@ ACCEPTED = [
     ("settings.cluster_name=$(POD) $$", 'NAME, value: "$$(POD) $$$$"'),
     ("archive.url=s3://b/p,archive.secretName=keys", 'secretRef: {name: "keys"}'),
     ("archive.url=s3://b/p,archive.cloudCredentials=true", "- --cloud-credentials\n"),
+    ("archive.url=s3://b,archive.secretName=s,archive.noEncryption=true", "- --no-encryption\n"),
     ("archive.url=file:///archive/a,archive.claimName=c,archive.keep=7d", "- --keep=7d\n"),
 ]
 
@@ -231,6 +236,7 @@ class Values(unittest.TestCase):
         archive = {
             "url": "s3://b/p",
             "secretName": "the-keys",
+            "keySecretName": "the-key",
             "region": "the-region",
             "endpoint": "https://s3.example.com",
             "caSecretName": "the-authority",
@@ -242,6 +248,19 @@ class Values(unittest.TestCase):
             text = helm("template", "aqueduct", only, maintenance=0, archive=archive)
             for value in archive.values():
                 self.assertIn(f'"{value}"', text)
+
+    def test_the_key_of_the_archive_is_mounted_where_it_is_named_and_no_node_gets_it(self) -> None:
+        archive = {"url": "s3://b/p", "secretName": "keys", "keySecretName": "the-key"}
+        text = helm("template", "aqueduct", maintenance=0, archive=archive)
+        self.assertIn("- --key-file=$(ARCHIVE_KEY_FILE)\n", text)
+        for part in (
+            'ARCHIVE_KEY_FILE, value: "/etc/aqueduct/archive/archive.key"',
+            "mountPath: /etc/aqueduct/archive,",
+            'secretName: "the-key"',
+        ):
+            objects = [each for each in text.split("\n---") if part in each]
+            kinds = [re.findall("\nkind: (.*)", each) for each in objects]
+            self.assertEqual(sorted(kinds), [["Deployment"], ["Pod"]], part)
 
     def test_a_name_for_which_kubernetes_makes_no_pods_is_refused(self) -> None:
         for name in ("a.b", "x" * 44):

@@ -227,8 +227,10 @@ def a_restore_can_be_repeated_and_deletes_no_data() -> None:
 
 
 def the_archive_restores_all_events() -> None:
-    manual.follow("Keep an archive")
-    verify = "docker compose exec -T archive sh -c 'aqueduct archive verify $ARCHIVE_URL'"
+    manual.follow("Keep an archive", 1)
+    manual.follow("Keep an archive", 2)
+    inside = "aqueduct archive verify $ARCHIVE_URL --key-file $ARCHIVE_KEY_FILE"
+    verify = f"docker compose exec -T archive sh -c '{inside}'"
     until("a base", lambda: attempt(verify).returncode == 0)
     until("the archive in the status", lambda: "file://" in run("aqueduct status"))
     restore = manual.block("Restore from the archive")

@@ -130,6 +130,11 @@ archive:
   url: ""
   # How far back a restore must reach, such as 7d or 36h. Empty: nothing is ever deleted.
   keep: ""
+  # Your secret with the key archive.key, from `aqueduct archive keygen`, which encrypts the archive.
+  # Keep a copy outside this cluster. An archive that was begun without a key takes none.
+  keySecretName: ""
+  # In place of keySecretName, begin an archive in a bucket in clear. A new bucket needs one of the two.
+  noEncryption: false
   # Your secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   # All its keys become variables.
   secretName: ""

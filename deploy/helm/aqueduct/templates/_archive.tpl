@@ -1,5 +1,8 @@
 {{/* Refuses values with which the archiver would not start, or would write to no lasting place. */}}
 {{- define "aqueduct.checkArchive" }}
+{{- if and .keySecretName .noEncryption }}
+  {{- fail "archive.keySecretName and archive.noEncryption contradict each other. Set only one." }}
+{{- end }}
 {{- if regexMatch "^s3://[A-Za-z0-9._-]+(/[^?]*)?$" .url }}
   {{- if not (or .secretName .cloudCredentials) }}
     {{- fail "archive.url is a bucket, which needs keys. Set archive.secretName, or archive.cloudCredentials." }}
@@ -19,6 +22,7 @@
 {{/* This one takes all values. It ends inside the list env, which the caller may continue. */}}
 {{- define "aqueduct.archiveEnv" -}}
 {{- $own := dict "ARCHIVE_URL" (replace "$" "$$" .archive.url) "AWS_REGION" .archive.region "AWS_ENDPOINT_URL" .archive.endpoint
+  "ARCHIVE_KEY_FILE" (and .archive.keySecretName "/etc/aqueduct/archive/archive.key")
   "SSL_CERT_FILE" (and .archive.caSecretName "/etc/aqueduct/store/ca.crt") }}
 {{- with .archive.secretName -}}
 envFrom:
@@ -42,6 +46,9 @@ env:
 {{- if .claimName }}
 - {name: archive, mountPath: /archive}
 {{- end }}
+{{- if .keySecretName }}
+- {name: archive-key, mountPath: /etc/aqueduct/archive, readOnly: true}
+{{- end }}
 {{- if .caSecretName }}
 - {name: store, mountPath: /etc/aqueduct/store, readOnly: true}
 {{- end }}
@@ -51,6 +58,10 @@ env:
 {{- with .claimName }}
 - name: archive
   persistentVolumeClaim: {claimName: {{ quote . }}}
+{{- end }}
+{{- with .keySecretName }}
+- name: archive-key
+  secret: {secretName: {{ quote . }}, defaultMode: 0440, items: [{key: archive.key, path: archive.key}]}
 {{- end }}
 {{- with .caSecretName }}
 - name: store

@@ -43,6 +43,12 @@ spec:
             {{- with $archive.keep }}
             - --keep={{ . }}
             {{- end }}
+            {{- if $archive.keySecretName }}
+            - --key-file=$(ARCHIVE_KEY_FILE)
+            {{- end }}
+            {{- if $archive.noEncryption }}
+            - --no-encryption
+            {{- end }}
             {{- if $archive.cloudCredentials }}
             - --cloud-credentials
             {{- end }}
