@@ -1,6 +1,7 @@
 //! The continuous archive: its archivers, and restores from it.
 
 mod damage;
+mod encryption;
 mod pruning;
 mod restores;
 mod runbooks;

@@ -275,20 +275,29 @@ async fn nodes_whose_snapshots_differ_in_age_reach_the_same_state() {
     assert!(hashes[0].is_string() && hashes == [hashes[0]; 3], "{audit}");
 }
 
-/// `scripts/archive-sample` made this archive of format 1. Its base has one sealed page, and its log seals
-/// another, acknowledges ten events for `billing`, and then purges that proxy.
 #[tokio::test]
 async fn a_stored_archive_verifies_and_restores_whole() {
-    let sample = unpack("archive-1");
+    restore_archive("archive-1", "archive").await;
+}
+
+#[tokio::test]
+async fn a_stored_encrypted_archive_verifies_and_restores_whole() {
+    restore_archive("archive-encrypted-1", "archive --key-file key").await;
+}
+
+/// `scripts/archive-sample` made these archives. The base of each has one sealed page, and its log seals
+/// another, acknowledges ten events for `billing`, and then purges that proxy.
+async fn restore_archive(sample: &str, place: &str) {
+    let sample = unpack(sample);
     let offline = async |line: &str| {
         json_lines(aqueduct().args(line.split(' ')).current_dir(sample.path())).await.remove(0)
     };
-    let verified = offline("archive verify archive --full").await;
+    let verified = offline(&format!("archive verify {place} --full")).await;
     assert!(verified["hashes_compared"].as_u64() > Some(0), "{verified}");
 
     let before_purge = std::fs::read_to_string(sample.path().join("before-purge")).unwrap();
     for (dir, until, pending) in [("before", before_purge.trim(), 2590), ("after", "now", 0)] {
-        offline(&format!("restore archive --yes --data-dir {dir} --until {until}")).await;
+        offline(&format!("restore {place} --yes --data-dir {dir} --until {until}")).await;
         let node = Node::start(&sample.path().join(dir), &[]).await;
         let ask = async |line: &str| {
             json_lines(aqueduct().args(line.split(' ')).args(["--servers", &node.addr])).await

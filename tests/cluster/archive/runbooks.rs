@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-use super::steps::{Archiver, Orders, start_on, until_archived, url};
+use super::steps::{Archiver, Orders, key_file, keyed, start_on, until_archived, url};
 use crate::filters::steps::{fails, ledger, publish, run};
 use crate::support::{Cluster, SOON, binary, both, cluster, clusters};
 
@@ -19,7 +19,11 @@ fn commands<const N: usize>(title: &str, url: &str) -> [String; N] {
     let section = rest.split("\n## ").next().unwrap().replace("\\\n", "");
     let blocks = section.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let lines = blocks.flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty());
-    let commands = Vec::from_iter(lines.map(|line| line.replace("s3://backups/aqueduct", url)));
+    let own = |line: &str| {
+        let line = line.replace("sudo -E -u aqueduct ", "").replace("/etc/aqueduct/", "");
+        line.replace("archive.key", &key_file(url)).replace("s3://backups/aqueduct", url)
+    };
+    let commands = Vec::from_iter(lines.map(own));
     commands.try_into().expect("as many commands as the test runs")
 }
 
@@ -60,15 +64,16 @@ async fn receive(cluster: &Cluster, proxy: &str) -> Vec<Value> {
 async fn the_runbook_for_a_lost_site_brings_back_events_and_acknowledgements() {
     let [mut lost, mut new] = clusters([1, 1]).await;
     let url = url(&new);
-    let [archive] = commands("Set up an archiver", &url);
+    let [keygen, archive] = commands("Set up an archiver", &url);
+    sh(&lost, &keygen).await;
     let mut orders = Orders::create(&lost).await;
     run(&lost, "proxy create orders billing").await;
     let mut archiver = Archiver::spawn(shell(&lost, &lost.servers(), &archive));
-    until_archived(&lost, &url).await;
+    until_archived(&lost, &keyed(&url)).await;
     orders.publish(&lost, 100).await;
     run(&lost, "sub orders --name billing --max 40").await;
     ledger(&lost, "orders", "billing", json!({"acked": 40})).await;
-    until_archived(&lost, &url).await;
+    until_archived(&lost, &keyed(&url)).await;
     lost.until("the archive is watched", |status| status["archives"][0]["url"] == url).await;
     let checks: [_; 3] = commands("See that it works", &url);
     let [prune] = commands("Delete old moments", &url);
@@ -84,7 +89,6 @@ async fn the_runbook_for_a_lost_site_brings_back_events_and_acknowledgements() {
 
     let [show, restore, verify] = commands("The site is lost", &url);
     assert!(sh(&new, &show).await.contains("RESTORABLE FROM"));
-    let restore = with(&restore, "sudo -E -u aqueduct ", "");
     let report = sh(&new, &with(&restore, "/var/lib/aqueduct/node", "node")).await;
     assert!(report.contains("its next sequence is 101"), "{report}");
     let restored = json!({"data_dir": new.path("node")});
@@ -97,7 +101,7 @@ async fn the_runbook_for_a_lost_site_brings_back_events_and_acknowledgements() {
     let archiver = Archiver::spawn(shell(&new, &new.servers(), &archive));
     archiver.until_logged("a base is complete").await;
     sh(&new, &with(&verify, "--cluster ID", &format!("--cluster {id}"))).await;
-    fails(&new, &format!("archive show {url}"), 64, &format!("--cluster {id}")).await;
+    fails(&new, &format!("archive show {}", keyed(&url)), 64, &format!("--cluster {id}")).await;
 }
 
 #[tokio::test]
@@ -107,8 +111,9 @@ async fn the_runbook_for_a_purge_returns_the_jobs_to_that_proxy_alone_while_the_
     run(&live, "channel create orders --qos dedup_window=1h").await;
     run(&live, "proxy create orders billing").await;
     run(&live, "proxy create orders audit").await;
-    let _archiver = Archiver::start(&live, &url);
-    until_archived(&live, &url).await;
+    run(&live, &format!("archive keygen {}", key_file(&url))).await;
+    let _archiver = Archiver::start(&live, &keyed(&url));
+    until_archived(&live, &keyed(&url)).await;
     let jobs = |kind: &str, count| Vec::from_iter((0..count).map(|n| json!({kind: n})));
     let send = async |jobs: &[Value]| {
         publish(&live, "orders", jobs.iter().map(|data| json!({"data": data}))).await
@@ -129,7 +134,7 @@ async fn the_runbook_for_a_purge_returns_the_jobs_to_that_proxy_alone_while_the_
     let noon = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let later = jobs("later", 3);
     send(&later[..1]).await;
-    until_archived(&live, &url).await;
+    until_archived(&live, &keyed(&url)).await;
 
     let [show, restore, node, save, rescue] = commands("Undo a purge", &url);
     let listed = sh(&live, &with(&show, "2027-01-31T12:00:00Z", &noon)).await;

@@ -10,7 +10,7 @@ use std::process::Stdio;
 use tokio::process::{Child, Command};
 
 use super::steps::{Archiver, Orders, eventually, new_dir, start_on, until_archived};
-use crate::filters::steps::words;
+use crate::filters::steps::{run, words};
 use crate::real_clients::tools;
 use crate::support::{Cluster, SOON, Slot, both, cluster, json_lines, tls_cluster};
 
@@ -152,6 +152,35 @@ async fn a_bucket_is_kept_through_an_outage_and_refusals_name_their_cause_but_no
     let report = succeeds(&format!("restore {URL} --data-dir {}", dir.display())).await;
     start_on(&mut cluster, &report).await;
     assert_eq!(orders.assert_first_in(&cluster).await, published);
+}
+
+#[tokio::test]
+async fn a_new_bucket_beyond_loopback_gets_nothing_in_clear_unless_that_is_asked_for() {
+    if std::env::var_os(INSIDE).is_none() {
+        return run_isolated().await;
+    }
+    let cluster = cluster(1, &[]).await;
+    let _store = start_store(&cluster.path("store")).await;
+    let key = cluster.path("key").display().to_string();
+    run(&cluster, &format!("archive keygen {key}")).await;
+    // This address leads to the store on loopback, but does not say so.
+    let once = async |arguments: &str| {
+        let mut command = cluster.command(&words(&format!("archive run {arguments} --once")));
+        command.env("AWS_ENDPOINT_URL", "http://0.0.0.0:8333").kill_on_drop(true);
+        let output = tokio::time::timeout(SOON, command.output()).await.unwrap().unwrap();
+        (output.status.code(), both(&output))
+    };
+    for (arguments, exit, words) in [
+        (URL.to_string(), 64, "or give --no-encryption"),
+        (format!("{URL} --no-encryption"), 0, "a base of cluster"),
+        (URL.to_string(), 0, "a base of cluster"),
+        (format!("s3://backups/sealed --key-file {key}"), 0, "a base of cluster"),
+        ("s3://backups/sealed --no-encryption".into(), 64, "is encrypted with the key"),
+    ] {
+        let (code, said) = once(&arguments).await;
+        assert!(code == Some(exit) && said.contains(words), "{arguments}: {said}");
+    }
+    run(&cluster, &format!("archive verify s3://backups/sealed --key-file {key} --full")).await;
 }
 
 #[tokio::test]

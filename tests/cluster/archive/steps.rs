@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tokio::process::{Child, Command};
 
-use crate::filters::steps::{publish, run};
+use crate::filters::steps::{publish, run, words};
 use crate::support::{Cluster, SOON, json_lines};
 
 /// Waits until a condition holds. Most checks start a program, so they are not frequent.
@@ -27,6 +27,16 @@ pub fn url(cluster: &Cluster) -> String {
     format!("file://{}", cluster.path("archive").display())
 }
 
+/// The path of a key file beside the directory of this URL.
+pub fn key_file(url: &str) -> String {
+    format!("{}.key", url.trim_start_matches("file://"))
+}
+
+/// The URL and its key file, as arguments. The steps below take them in place of a URL.
+pub fn keyed(url: &str) -> String {
+    format!("{url} --key-file {}", key_file(url))
+}
+
 /// A running `archive run`; killed when dropped.
 pub struct Archiver {
     process: Child,
@@ -35,7 +45,7 @@ pub struct Archiver {
 
 impl Archiver {
     pub fn start(cluster: &Cluster, url: &str) -> Archiver {
-        Archiver::spawn(cluster.command(&["archive", "run", url]))
+        Archiver::spawn(cluster.command(&words(&format!("archive run {url}"))))
     }
 
     pub fn spawn(mut command: Command) -> Archiver {
@@ -85,7 +95,7 @@ pub async fn until_archived(cluster: &Cluster, url: &str) -> u64 {
     let (index, mut until_ms) = (log_index(cluster).await, 0);
     eventually(&format!("{url} reaches index {index}"), async || {
         // It fails until the archiver has written something.
-        let output = cluster.run(&["archive", "show", url, "--output", "jsonl"]).await;
+        let output = cluster.run(&words(&format!("archive show {url} --output jsonl"))).await;
         let shown = json_lines(&output).pop().unwrap_or_default();
         let period = shown["periods"].as_array().and_then(|periods| periods.last());
         until_ms = period.and_then(|period| period["until_ms"].as_u64()).unwrap_or_default();
