@@ -14,7 +14,7 @@ use super::{Certificate, Pem, Presented, Verifier, provider};
 use crate::transport::TlsError;
 
 /// The system's CAs. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them.
-static SYSTEM: OnceLock<RootCertStore> = OnceLock::new();
+static SYSTEM: OnceLock<Trust> = OnceLock::new();
 
 /// Trusted certificates. A certificate is accepted if it chains to one of them, or is one of them:
 /// openssl marks a self-signed certificate as a CA, which no chain may end in.
@@ -65,7 +65,7 @@ impl Trust {
     pub(super) async fn load(&self) {
         if self.with_system && SYSTEM.get().is_none() {
             // If this fails, verification loads them.
-            let _ = tokio::task::spawn_blocking(system_roots).await;
+            let _ = tokio::task::spawn_blocking(system).await;
         }
     }
 
@@ -78,9 +78,12 @@ impl Trust {
     ) -> Option<Result<(), Error>> {
         let Certificate { not_before, not_after, issuer, subject, is_ca, .. } =
             Certificate::parse(der)?;
-        if !self.listed.contains(der) {
-            return (is_ca && issuer == subject)
-                .then(|| Err(CertificateError::UnknownIssuer.into()));
+        // A chain can end in the system's other certificates, so only this kind is looked for among them.
+        let is_own_ca = is_ca && issuer == subject;
+        let is_listed = self.listed.contains(der)
+            || (is_own_ca && self.with_system && system().listed.contains(der));
+        if !is_listed {
+            return is_own_ca.then(|| Err(CertificateError::UnknownIssuer.into()));
         }
         let at = |seconds| UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
         let (not_before, not_after) = (at(not_before), at(not_after));
@@ -131,7 +134,7 @@ impl Trust {
         };
         let verdict = match against(&self.roots) {
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) if self.with_system => {
-                against(system_roots())
+                against(&system().roots)
             }
             verdict => verdict,
         };
@@ -145,11 +148,9 @@ impl Trust {
     }
 }
 
-fn system_roots() -> &'static RootCertStore {
+fn system() -> &'static Trust {
     SYSTEM.get_or_init(|| {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        roots
+        Trust::listing("the system".into(), rustls_native_certs::load_native_certs().certs)
     })
 }
 
