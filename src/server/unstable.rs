@@ -81,6 +81,7 @@ pub mod storage {
 pub mod tls {
     pub use crate::support::tls::{
         CERTIFICATE_DAYS_MAX, Issued, NodeTls, Port, TlsFiles, TlsMode, init_certificates,
+        network_of_environment,
     };
 }
 

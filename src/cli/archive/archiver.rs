@@ -67,6 +67,7 @@ pub async fn run(
 ) -> Result<Option<Taken>, Failure> {
     let store = Store::create(&settings.url, settings.uses_cloud_credentials)?
         .with_keys(settings.keys.clone());
+    let store = if settings.is_once { store } else { store.impatient() };
     let process =
         Process { common, settings, has_written: Cell::new(false), is_stopping: Cell::new(false) };
     let out_of_time = async {

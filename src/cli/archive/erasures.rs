@@ -80,7 +80,7 @@ impl Reader {
         let mut progress = Progress::new(self.bytes_of(pieces));
         let mut fetched = self.folder.get_all(pieces.iter().copied().map(Object::Log).collect());
         while let Some((object, bytes)) = fetched.try_next().await? {
-            if !take(&self.folder.decode_log(&object, &bytes)?) {
+            if !take(&self.folder.log_of(&object, &bytes).await?) {
                 return Ok(false);
             }
             progress.add(bytes.len());

@@ -1,13 +1,15 @@
 //! What a cluster's folder holds, and which log indexes can be restored from it.
+//!
+//! Any listing may be short or stale. So several are joined, and a file that a base names is looked for by name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use futures::TryStreamExt;
 
 use super::encryption::{HEAD_BYTES, WRONG_KEY};
 use super::object::{BASES, BaseId, FILES, KeyId, LOG, Object, PLANS, Piece};
-use super::store::{Fault, Folder};
+use super::store::{Fault, Folder, Listings};
 use crate::server::offline::{ArchivedBase, ArchivedLog, LogTime};
 use crate::support::exit::Failure;
 
@@ -66,26 +68,46 @@ impl Inventory {
         inventory.list_log(folder, newest).await.map(|()| inventory)
     }
 
-    /// Has only this base, and the log after it.
-    pub async fn read_from(folder: &Folder, base: BaseId) -> Result<Inventory, Failure> {
+    /// Has only this base, and the log after it. One listing of each kind suffices if they lead to `until`.
+    pub async fn read_from(
+        folder: &Folder,
+        base: BaseId,
+        until: u64,
+    ) -> Result<Inventory, Failure> {
         let mut inventory =
             Inventory { records: [(Object::Base(base), 0)].into(), ..Inventory::default() };
-        inventory.list(folder, FILES, "").await?;
+        inventory.list_once(folder, FILES, "").await?;
         inventory.read_bases(folder).await?;
-        inventory.list_log(folder, base.index).await.map(|()| inventory)
+        inventory.list_once(folder, LOG, &log_from(base.index)).await?;
+        if inventory.route(until.max(base.index)).is_none() {
+            inventory.find_files(folder).await?;
+            inventory.list_log(folder, base.index).await?;
+        }
+        Ok(inventory)
     }
 
-    /// Lists at least the pieces with entries after `index`.
+    /// Lists at least the pieces with entries after `index`. It lists again from where the first of them is missing.
     async fn list_log(&mut self, folder: &Folder, index: u64) -> Result<(), Failure> {
-        let from = |index: u64| format!("{:020}", index.saturating_sub(ArchivedLog::ENTRIES_MAX));
-        self.list(folder, LOG, &from(index)).await?;
-        // A directory is listed in any order, so of two pieces that are written meanwhile only the later may show.
-        let Some(newest) = self.log.keys().map(|piece| piece.last).max() else { return Ok(()) };
-        let reached = self.bases.last().map_or(newest, |base| self.reach(base.id.index));
-        if reached < newest {
-            self.list(folder, LOG, &from(reached)).await?;
-            self.log.retain(|piece, _| piece.last <= newest);
+        let newest = |log: &BTreeMap<Piece, u64>| log.keys().map(|piece| piece.last).max();
+        let first_base = self.bases.iter().map(|base| base.id.index).find(|base| *base >= index);
+        self.list_once(folder, LOG, &log_from(index)).await?;
+        // An archiver goes on writing, so all that is later than the first listing counts as one.
+        let listed_until = newest(&self.log).unwrap_or(0);
+        let found = |log: &BTreeMap<Piece, u64>| {
+            let earlier = log.keys().filter(|piece| piece.last <= listed_until).count();
+            earlier + usize::from(earlier < log.len())
+        };
+        let mut listings = Listings::default();
+        let mut seen_twice = listed_until;
+        while !listings.agree(found(&self.log)) {
+            seen_twice = newest(&self.log).unwrap_or(0);
+            let reached = self.reach(first_base.unwrap_or(index));
+            self.list_once(folder, LOG, &log_from(reached)).await?;
         }
+        // A directory is listed in any order, so of two pieces that are written meanwhile only the later may show.
+        let newest_base = self.bases.last().map_or(0, |base| base.id.index);
+        let end = self.reach(seen_twice.max(newest_base));
+        self.log.retain(|piece, _| piece.last <= end);
         Ok(())
     }
 
@@ -93,9 +115,36 @@ impl Inventory {
     async fn without_log(folder: &Folder) -> Result<Inventory, Failure> {
         let mut inventory = Inventory::default();
         inventory.list_records(folder).await?;
-        inventory.list(folder, FILES, "").await?;
-        inventory.read_bases(folder).await?;
-        Ok(inventory)
+        inventory.find_files(folder).await.map(|()| inventory)
+    }
+
+    /// Lists the files, and reads the bases. A base lacks a file only if the store also denies having it.
+    async fn find_files(&mut self, folder: &Folder) -> Result<(), Failure> {
+        self.list(folder, FILES, "").await?;
+        self.read_bases(folder).await?;
+        let listed = self.files.len();
+        let mut absent = BTreeSet::new();
+        for base in self.bases.iter().filter(|base| base.lacks.is_some()) {
+            let files = match folder.get_base(&Object::Base(base.id)).await {
+                Ok(base) => folder.files(&base),
+                Err(Fault::Damaged(..)) => continue,
+                Err(Fault::Failed(failure)) => return Err(failure),
+            };
+            if files.iter().any(|file| absent.contains(file)) {
+                continue;
+            }
+            for file in files {
+                if self.files.contains_key(&file) {
+                    continue;
+                }
+                let Some(size) = folder.size(&file).await? else {
+                    absent.insert(file);
+                    break;
+                };
+                self.files.insert(file, size);
+            }
+        }
+        if self.files.len() > listed { self.read_bases(folder).await } else { Ok(()) }
     }
 
     /// A plan is deleted after its base is written, so one of the two is listed in this order.
@@ -104,7 +153,18 @@ impl Inventory {
         self.list(folder, BASES, "").await
     }
 
+    /// Adds the objects of one kind, from a name on.
     pub async fn list(&mut self, folder: &Folder, kind: &str, from: &str) -> Result<(), Failure> {
+        let mut listings = Listings::default();
+        loop {
+            self.list_once(folder, kind, from).await?;
+            if listings.agree(self.records.len() + self.files.len() + self.log.len()) {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn list_once(&mut self, folder: &Folder, kind: &str, from: &str) -> Result<(), Failure> {
         let mut listed = folder.list(kind, from);
         while let Some((path, size)) = listed.try_next().await? {
             match Object::parse(&path) {
@@ -247,6 +307,11 @@ impl Inventory {
         }
         run.map(|(after, _)| after)
     }
+}
+
+/// The name from which a listing has all pieces with entries after `index`.
+fn log_from(index: u64) -> String {
+    format!("{:020}", index.saturating_sub(ArchivedLog::ENTRIES_MAX))
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@
 
 pub mod archiver;
 mod base;
+mod bucket;
 mod choice;
 pub mod encryption;
 pub mod erasures;

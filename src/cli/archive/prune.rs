@@ -1,16 +1,20 @@
 //! Deletes what only old moments need.
 //!
-//! Bases go first, then the log, and then files. So an interruption leaves no base that lacks something.
+//! Bases go first, then the log, and then files. So an interruption leaves no base that lacks something. A file
+//! goes only if no kept base or plan names it, and those are looked for in more ways than by a listing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Serialize;
 
+use super::encryption::WRONG_KEY;
 use super::inventory::Inventory;
-use super::object::Object;
+use super::object::{BaseId, Object};
 use super::reader::Reader;
 use super::store::{Fault, refuse_foreign};
+use crate::server::offline::{ArchiveReplay, ArchivedBase};
+use crate::server::storage::is_snapshot;
 use crate::support::exit::Failure;
 
 /// An archiver writes a new plan long before this time has passed, unless it has stopped.
@@ -68,48 +72,146 @@ impl Reader {
                 self.folder.delete(&Vec::from_iter(objects.keys().cloned())).await
             }
         };
+        let mut uses = Uses::default();
+        for object in bases.keys() {
+            if let Some(base) = unless_unreadable(self.folder.get_base(object).await)? {
+                uses.expired.extend(self.snapshot_of(&base));
+            }
+        }
         delete(&bases).await?;
         delete(&log).await?;
 
-        // An archiver may have begun a base meanwhile that relies on an old file.
-        let mut now = Inventory::default();
-        now.list_records(&self.folder).await?;
+        self.find_uses(&mut uses, first_index, newest_ms).await?;
         let mut files = self.inventory.files.clone();
-        let mut plans = BTreeMap::new();
-        for (object, size) in now.records.into_iter().filter(|(object, _)| !is_old(object)) {
-            match self.folder.get_base(&object).await {
-                Ok(plan)
-                    if matches!(object, Object::Plan(_))
-                        && self.date_ms(plan.taken.time) + PLAN_KEPT_MS < newest_ms =>
-                {
-                    plans.insert(object, size);
-                }
-                Ok(base) => {
-                    for file in self.folder.files(&base) {
-                        files.remove(&file);
-                    }
-                }
-                Err(Fault::Damaged(..)) if matches!(object, Object::Plan(id) if id.index < first_index) =>
-                {
-                    plans.insert(object, size);
-                }
-                // Nobody knows which files it needs.
-                Err(Fault::Damaged(..)) => files.clear(),
-                Err(Fault::Failed(failure)) => return Err(failure),
-            }
-        }
-        delete(&plans).await?;
+        files.retain(|file, _| uses.is_unneeded(file));
+        let plans = &uses.old_plans;
+        delete(plans).await?;
         delete(&files).await?;
         if !is_dry_run {
             self.folder.delete_partial_objects(Duration::from_millis(PLAN_KEPT_MS));
+            let is_unneeded = |object: &Object| match object {
+                Object::Base(id) | Object::Plan(id) => id.index < first_index,
+                Object::Log(piece) => piece.last <= first_index,
+                Object::File { .. } => uses.is_unneeded(object),
+            };
+            self.folder.delete_versions(is_unneeded).await?;
         }
         Ok(Pruned {
             bases: bases.len(),
             log_objects: log.len(),
             files: files.len(),
-            bytes: [&bases, &log, &plans, &files].into_iter().flat_map(BTreeMap::values).sum(),
+            bytes: [&bases, &log, plans, &files].into_iter().flat_map(BTreeMap::values).sum(),
             from_ms: oldest.map(|(_, ms)| ms),
         })
+    }
+
+    /// Reads the bases from `first_index` on, and all plans.
+    async fn find_uses(
+        &self,
+        uses: &mut Uses,
+        first_index: u64,
+        newest_ms: u64,
+    ) -> Result<(), Failure> {
+        // An archiver may have begun a base meanwhile that relies on an old file.
+        let mut now = Inventory { records: self.inventory.records.clone(), ..Inventory::default() };
+        now.list_records(&self.folder).await?;
+        let mut ids = BTreeSet::new();
+        for (object, size) in &now.records {
+            let (Object::Base(id) | Object::Plan(id)) = *object else { continue };
+            ids.insert(id);
+            if *object != Object::Plan(id) {
+                continue;
+            }
+            match self.folder.get_base(object).await {
+                Ok(plan) if self.date_ms(plan.taken.time) + PLAN_KEPT_MS < newest_ms => {
+                    uses.expired.extend(self.snapshot_of(&plan));
+                    uses.old_plans.insert(object.clone(), *size);
+                }
+                Ok(plan) => uses.needed.extend(self.folder.files(&plan)),
+                Err(Fault::Damaged(..)) if id.index < first_index => {
+                    uses.old_plans.insert(object.clone(), *size);
+                }
+                // A plan that is gone has become a base, or has given way to one that may not be listed yet.
+                Err(Fault::Damaged(..)) => {
+                    uses.is_incomplete |= !self.folder.has(&Object::Base(id)).await?;
+                }
+                Err(Fault::Failed(failure)) => return Err(failure),
+            }
+        }
+        for id in ids.iter().filter(|id| id.index >= first_index) {
+            let base = Object::Base(*id);
+            self.note_use(uses, &base, now.records.contains_key(&base)).await?;
+        }
+        // Without any base, the listings have probably failed.
+        uses.is_incomplete |= self.inventory.bases.is_empty();
+
+        // A snapshot that nothing names was left by an interruption, or shows a base that is not listed.
+        for file in self.inventory.files.keys() {
+            let Object::File { name, .. } = file else { continue };
+            if !is_snapshot(name) || !uses.is_unneeded(file) || uses.expired.contains(file) {
+                continue;
+            }
+            let Some(bytes) = unless_unreadable(self.folder.get(file).await)? else { continue };
+            let index = ArchiveReplay::of_snapshot(name, bytes)?.last().index;
+            if index < first_index {
+                continue;
+            }
+            let maker = name.split('-').nth(1).and_then(|hex| u64::from_str_radix(hex, 16).ok());
+            for node in BTreeSet::from_iter(ids.iter().map(|id| id.node).chain(maker)) {
+                let id = BaseId { index, node };
+                self.note_use(uses, &Object::Plan(id), false).await?;
+                self.note_use(uses, &Object::Base(id), false).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the files of a base or a plan, which need not exist unless it is listed.
+    async fn note_use(
+        &self,
+        uses: &mut Uses,
+        record: &Object,
+        is_listed: bool,
+    ) -> Result<(), Failure> {
+        match self.folder.get_base(record).await {
+            Ok(base) => uses.needed.extend(self.folder.files(&base)),
+            Err(Fault::Damaged(..)) => {
+                uses.is_incomplete |= is_listed || self.folder.has(record).await?;
+            }
+            Err(Fault::Failed(failure)) => return Err(failure),
+        }
+        Ok(())
+    }
+
+    fn snapshot_of(&self, base: &ArchivedBase) -> Option<Object> {
+        let file = base.head.files.iter().find(|file| is_snapshot(&file.name))?;
+        Some(self.folder.file(base, file))
+    }
+}
+
+/// What the bases and plans say about the files.
+#[derive(Default)]
+struct Uses {
+    needed: BTreeSet<Object>,
+    /// Whether a kept base or plan cannot be read, so that nobody knows which files it needs.
+    is_incomplete: bool,
+    /// The snapshots of the bases and plans that go.
+    expired: BTreeSet<Object>,
+    old_plans: BTreeMap<Object, u64>,
+}
+
+impl Uses {
+    fn is_unneeded(&self, file: &Object) -> bool {
+        !self.is_incomplete && !self.needed.contains(file)
+    }
+}
+
+/// `None` for an object that is damaged, or whose key has been given up.
+fn unless_unreadable<T>(read: Result<T, Fault>) -> Result<Option<T>, Failure> {
+    match read {
+        Ok(content) => Ok(Some(content)),
+        Err(Fault::Failed(failure)) if failure.code != WRONG_KEY => Err(failure),
+        Err(_) => Ok(None),
     }
 }
 

@@ -332,7 +332,7 @@ impl Reader {
     ) -> Result<(), Fault> {
         let mut fetched = self.folder.get_all(pieces.iter().copied().map(Object::Log).collect());
         while let Some((object, bytes)) = fetched.try_next().await? {
-            apply(&self.folder.decode_log(&object, &bytes)?)
+            apply(&self.folder.log_of(&object, &bytes).await?)
                 .map_err(|error| self.explain(&object, error))?;
             progress.add(bytes.len());
         }

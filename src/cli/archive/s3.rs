@@ -1,7 +1,6 @@
 //! The settings of a bucket, from the usual `AWS_` variables.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use object_store::RetryConfig;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
@@ -31,12 +30,8 @@ pub fn builder(
         ));
     }
     check_endpoint(&variables)?;
-    // The callers repeat what has failed, and say so meanwhile.
-    let retry = RetryConfig {
-        max_retries: 3,
-        retry_timeout: Duration::from_secs(10),
-        ..RetryConfig::default()
-    };
+    // `Store::ask` repeats what has failed.
+    let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
     let mut builder = AmazonS3Builder::new().with_retry(retry);
     for (name, value) in variables {
         let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>() else { continue };
@@ -46,7 +41,8 @@ pub fn builder(
         }
         builder = builder.with_config(key, value);
     }
-    Ok(builder.with_bucket_name(bucket).with_http_connector(super::http::Client::default()))
+    // Not every store can delete many objects in one request.
+    Ok(builder.with_bucket_name(bucket).with_disable_bulk_delete(true))
 }
 
 /// Whether the store is on this machine, by the text of its address.

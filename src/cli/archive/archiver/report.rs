@@ -75,7 +75,9 @@ impl Archiver<'_> {
             let base = self.reached.borrow().usable_base().map(|base| base.id);
             let Some((base, last)) = base.zip(self.reached.borrow().last) else { continue };
             // If the store is down, copying the log fails too, and says so.
-            let Ok(inventory) = Inventory::read_from(&self.folder, base).await else { continue };
+            let Ok(inventory) = Inventory::read_from(&self.folder, base, last.index).await else {
+                continue;
+            };
             if key_use::refuse_mixing(&self.folder, &inventory).is_err() {
                 return;
             }

@@ -1,33 +1,29 @@
 //! Reads and writes the objects of one cluster.
 
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use object_store::ObjectStoreExt;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
 use rustix::io::Errno;
 
-use super::explain::causes;
-use super::{Store, is_added_by_system};
+use super::explain::{causes, if_present};
+use super::retry::Attempts;
+use super::{Store, create_private, is_added_by_system};
 use crate::archive::encryption::Unopened;
 use crate::archive::failure;
 use crate::archive::object::{BASES, BaseId, FILES, KeyId, LOG, Object, PLANS, Piece};
 use crate::archive::url::Url;
-use crate::server::env::private;
 use crate::server::offline::{ArchivedBase, ArchivedLog, OfflineError};
 use crate::server::storage::FileInfo;
 use crate::support::exit::Failure;
-use crate::support::output;
 use crate::types::ClusterId;
 
-/// The objects that are fetched at once.
-const FETCHED_AT_ONCE: usize = 16;
-/// How long a read is repeated. A restore of hours should outlast a short outage of the store.
-const READ_PATIENCE: Duration = Duration::from_secs(180);
-const READ_PAUSE: Duration = Duration::from_secs(2);
+/// The objects that are fetched or deleted at once.
+pub(super) const REQUESTS_AT_ONCE: usize = 16;
 
 /// Why an object cannot be used.
 #[derive(Debug)]
@@ -58,6 +54,14 @@ impl From<Fault> for Failure {
     }
 }
 
+/// What a store has under a name.
+enum Found {
+    Bytes(Bytes),
+    Nothing,
+    /// A directory's disk fails to read it.
+    Unreadable,
+}
+
 /// The objects of one cluster.
 #[derive(Clone)]
 pub struct Folder {
@@ -69,7 +73,7 @@ pub struct Folder {
 pub type Listed = (String, u64);
 
 impl Folder {
-    fn path(&self, within: &str) -> Path {
+    pub(super) fn path(&self, within: &str) -> Path {
         let path = format!("{}/{}/{within}", self.store.prefix, self.cluster);
         Path::parse(&path).unwrap_or_else(|_| path.into())
     }
@@ -79,13 +83,11 @@ impl Folder {
         Some(path.join(self.cluster.to_string()))
     }
 
-    /// Creates a directory's folder for its owner alone, because it gets all events and secrets.
+    /// Creates what is missing of a directory and its folder, for their owner alone.
     pub fn make_private(&self) -> Result<(), Failure> {
         let Some(path) = self.directory() else { return Ok(()) };
-        private::create_dir(&path).map_err(|error| {
-            let message = format!("cannot create the directory {}: {error}", path.display());
-            failure(message, "check the owner and the permissions of the directory above it")
-        })
+        path.parent().map_or(Ok(()), create_private)?;
+        create_private(&path)
     }
 
     /// A crash leaves `NAME#1` in a directory, which no listing shows. One that cannot be deleted does no harm.
@@ -119,14 +121,10 @@ impl Folder {
         base.head.files.iter().map(|file| self.file(base, file)).collect()
     }
 
-    /// Lists a subfolder, from a name in it on, in any order.
+    /// Lists a subfolder once, from a name in it on, in any order.
     pub fn list(&self, kind: &str, from: &str) -> BoxStream<'_, Result<Listed, Failure>> {
-        let objects = &self.store.objects;
-        let all = match from {
-            "" => objects.list(Some(&self.path(kind))),
-            from => objects
-                .list_with_offset(Some(&self.path(kind)), &self.path(&format!("{kind}/{from}"))),
-        };
+        let after = (!from.is_empty()).then(|| self.path(&format!("{kind}/{from}")));
+        let all = self.store.list(self.path(kind), after);
         let skipped = self.path("").as_ref().len() + 1;
         let subfolder = self.path(kind);
         let listed = all.try_filter_map(move |object| {
@@ -135,71 +133,101 @@ impl Folder {
             let path = object.location.as_ref().get(skipped..).filter(|_| is_ours);
             std::future::ready(Ok(path.map(|path| (path.to_string(), object.size))))
         });
-        listed.map_err(|error| self.store.explain("list", &error)).boxed()
+        listed.boxed()
     }
 
     pub async fn put(&self, object: &Object, bytes: Vec<u8>) -> Result<(), Failure> {
         let payload = self.store.keys.seal(&self.name(object), bytes)?;
-        let put = self.store.objects.put(&self.path(&object.to_string()), payload).await;
-        put.map(drop).map_err(|error| self.store.explain("write to", &error))
+        let (path, payload) = (&self.path(&object.to_string()), &payload);
+        // The folder may have vanished, and would be made again for everybody to read.
+        self.make_private()?;
+        let request = || async move { self.store.objects().put(path, payload.clone()).await };
+        self.store.ask("write to", request).await.map(drop)
     }
 
     pub async fn has(&self, object: &Object) -> Result<bool, Failure> {
-        match self.store.objects.head(&self.path(&object.to_string())).await {
-            Ok(_) => Ok(true),
-            Err(object_store::Error::NotFound { .. }) => Ok(false),
-            Err(error) => Err(self.store.explain("read", &error)),
-        }
+        self.look_up(object).await.map(|found| !matches!(found, Found::Nothing))
+    }
+
+    /// The size that a listing should show for an object that can be read.
+    pub async fn size(&self, object: &Object) -> Result<Option<u64>, Failure> {
+        let Found::Bytes(bytes) = self.look_up(object).await? else { return Ok(None) };
+        Ok(Some(bytes.len() as u64))
     }
 
     pub async fn delete(&self, objects: &[Object]) -> Result<(), Failure> {
-        let paths = Vec::from_iter(objects.iter().map(|object| Ok(self.path(&object.to_string()))));
-        let mut results = self.store.objects.delete_stream(stream::iter(paths).boxed());
-        while let Some(result) = results.next().await {
-            match result {
-                Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.store.explain("delete from", &error)),
+        let deleted = stream::iter(objects).map(|object| self.delete_one(object));
+        deleted.buffered(REQUESTS_AT_ONCE).try_collect().await
+    }
+
+    async fn delete_one(&self, object: &Object) -> Result<(), Failure> {
+        let path = &self.path(&object.to_string());
+        let request = || async move { if_present(self.store.objects().delete(path).await) };
+        self.store.ask("delete from", request).await.map(drop)
+    }
+
+    /// Reads the whole object, because the answer to a HEAD request has no body that could show an error.
+    async fn look_up(&self, object: &Object) -> Result<Found, Failure> {
+        let path = &self.path(&object.to_string());
+        let is_bad_disk = |error: &object_store::Error| {
+            self.directory().is_some()
+                && causes::<io::Error>(error).any(|it| Errno::from_io_error(it) == Some(Errno::IO))
+        };
+        let request = || async move {
+            let objects = self.store.objects();
+            let read = async { objects.get(path).await?.bytes().await };
+            match if_present(read.await) {
+                Err(error) if is_bad_disk(&error) => Ok(Found::Unreadable),
+                read => read.map(|bytes| bytes.map_or(Found::Nothing, Found::Bytes)),
+            }
+        };
+        let mut attempts = Attempts::default();
+        loop {
+            let found = self.store.ask("read", request).await?;
+            if matches!(found, Found::Bytes(_)) || !attempts.doubts().await {
+                return Ok(found);
             }
         }
-        Ok(())
     }
 
     /// Reads an object as it is stored.
     pub async fn fetch(&self, object: &Object) -> Result<Bytes, Fault> {
-        let path = self.path(&object.to_string());
-        let damaged =
-            |what| Fault::Damaged(object.clone(), format!("{} {what}", self.name(object)));
-        let began = Instant::now();
+        let what = match self.look_up(object).await? {
+            Found::Bytes(bytes) => return Ok(bytes),
+            Found::Nothing => "is missing",
+            Found::Unreadable => "cannot be read from its disk",
+        };
+        Err(Fault::Damaged(object.clone(), format!("{} {what}", self.name(object))))
+    }
+
+    /// Reads, decrypts and decodes an object. It is read again before it is called damaged.
+    async fn read<T>(
+        &self,
+        object: &Object,
+        decode: impl Fn(Bytes) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        let mut attempts = Attempts::default();
         loop {
-            let error = match async { self.store.objects.get(&path).await?.bytes().await }.await {
-                Ok(bytes) => return Ok(bytes),
-                Err(error) => error,
+            let stored = self.fetch(object).await?;
+            let fault = match self.open(object, stored).and_then(&decode) {
+                Err(fault @ Fault::Damaged(..)) => fault,
+                result => return result,
             };
-            let failure = self.store.explain("read", &error);
-            match (&error, &self.store.url) {
-                (object_store::Error::NotFound { .. }, _) if failure.retryable => {
-                    return Err(damaged("is missing"));
-                }
-                (_, Url::Directory(_))
-                    if causes::<io::Error>(&error)
-                        .any(|error| Errno::from_io_error(error) == Some(Errno::IO)) =>
-                {
-                    return Err(damaged("cannot be read from its disk"));
-                }
-                (_, Url::Bucket { .. }) if failure.retryable && began.elapsed() < READ_PATIENCE => {
-                    output::warn(&format!("{}; trying again", failure.message), "");
-                    tokio::time::sleep(READ_PAUSE).await;
-                }
-                _ => return Err(failure.into()),
+            if !attempts.doubts().await {
+                return Err(fault);
             }
         }
     }
 
-    /// Reads and decrypts an object. A file is checked against its name, which decrypting does by itself.
     pub async fn get(&self, object: &Object) -> Result<Bytes, Fault> {
+        self.read(object, Ok).await
+    }
+
+    /// Decrypts an object. A file is checked against its name, which decrypting does by itself.
+    fn open(&self, object: &Object, stored: Bytes) -> Result<Bytes, Fault> {
         let name = self.name(object);
         let damaged = |what| Fault::Damaged(object.clone(), format!("{name} {what}"));
-        let bytes = match self.store.keys.open(&name, self.fetch(object).await?) {
+        let bytes = match self.store.keys.open(&name, stored) {
             Ok(bytes) => bytes,
             Err(Unopened::Damaged(what)) => return Err(damaged(what)),
             Err(Unopened::Failed(failure)) => return Err(failure.into()),
@@ -224,7 +252,7 @@ impl Folder {
             let folder = folder.clone();
             tokio::spawn(async move { folder.get(&object).await.map(|bytes| (object, bytes)) })
         };
-        let fetched = stream::iter(objects).map(fetch).buffered(FETCHED_AT_ONCE);
+        let fetched = stream::iter(objects).map(fetch).buffered(REQUESTS_AT_ONCE);
         fetched
             .map(|joined| joined.map_err(|error| Failure::from(anyhow::Error::from(error)))?)
             .boxed()
@@ -232,7 +260,11 @@ impl Folder {
 
     /// Reads a base or a plan.
     pub async fn get_base(&self, object: &Object) -> Result<ArchivedBase, Fault> {
-        let base = ArchivedBase::decode(&self.name(object), &self.get(object).await?);
+        self.read(object, |bytes| self.decode_base(object, &bytes)).await
+    }
+
+    fn decode_base(&self, object: &Object, bytes: &[u8]) -> Result<ArchivedBase, Fault> {
+        let base = ArchivedBase::decode(&self.name(object), bytes);
         let base = base.map_err(|error| as_fault(object, error))?;
         let id = BaseId::of(&base.head);
         let is_named = [Object::Base(id), Object::Plan(id)].contains(object);
@@ -241,10 +273,18 @@ impl Folder {
 
     pub async fn get_log(&self, piece: Piece) -> Result<ArchivedLog, Fault> {
         let object = Object::Log(piece);
-        self.decode_log(&object, &self.get(&object).await?)
+        self.read(&object, |bytes| self.decode_log(&object, &bytes)).await
     }
 
-    pub fn decode_log(&self, object: &Object, bytes: &[u8]) -> Result<ArchivedLog, Fault> {
+    /// Decodes a piece of the log that [`Folder::get_all`] has given, and reads it again if it seems damaged.
+    pub async fn log_of(&self, object: &Object, bytes: &[u8]) -> Result<ArchivedLog, Fault> {
+        match (self.decode_log(object, bytes), object) {
+            (Err(Fault::Damaged(..)), Object::Log(piece)) => self.get_log(*piece).await,
+            (result, _) => result,
+        }
+    }
+
+    fn decode_log(&self, object: &Object, bytes: &[u8]) -> Result<ArchivedLog, Fault> {
         let log = ArchivedLog::decode(&self.name(object), bytes)
             .map_err(|error| as_fault(object, error))?;
         let piece = Piece { first: log.after.index.saturating_add(1), last: log.last().index };

@@ -27,6 +27,7 @@ pub use accept::{AcceptError, Port};
 pub use identity::CertificateInfo;
 pub use init::{CERTIFICATE_DAYS_MAX, Issued, init_certificates};
 pub(crate) use load::read_pem;
+pub use tunnel::network_of_environment;
 
 pub use crate::transport::TlsError;
 

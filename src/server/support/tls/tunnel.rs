@@ -5,17 +5,45 @@ use std::io;
 
 use hyper::Uri;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::proxy::matcher::Matcher;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
+use super::NodeTls;
 use crate::support::http_client::{Connector, cause};
-use crate::transport::{Net, TcpNet};
-use crate::types::WebhookUrl;
+use crate::transport::{Net, Network, TcpNet};
+use crate::types::{WebhookUrl, parse};
 
-const REFUSED: &str = "the other cluster must be up, the proxy must allow CONNECT to this host and port, \
-                       and if it needs a password, write USER:PASSWORD@ into bridge_http_proxy";
+const REFUSED: &str = "the server must be up, the proxy must allow CONNECT to this host and port, \
+                       and if it needs a password, write USER:PASSWORD@ into the proxy's URL";
 
-/// The setting `bridge_http_proxy`.
+/// The network that reaches `url`: through the proxy of `HTTPS_PROXY`, unless the URL is not `https`, is on
+/// loopback, or is among those of `NO_PROXY`.
+///
+/// # Errors
+/// Fails if that proxy is needed, and its URL cannot be used.
+pub fn network_of_environment(url: &Uri) -> io::Result<Network> {
+    let variable = |name: &str| {
+        let values = [name.to_string(), name.to_lowercase()].map(std::env::var);
+        values.into_iter().flatten().find(|value| !value.trim().is_empty())
+    };
+    let exceptions = variable("NO_PROXY").unwrap_or_default();
+    let Some(proxy) = variable("HTTPS_PROXY").filter(|_| is_proxied(url, &exceptions)) else {
+        return Ok(Network::default());
+    };
+    let proxy = HttpProxy::parse(&proxy)
+        .map_err(|why| io::Error::other(format!("HTTPS_PROXY cannot be used: {why}")))?;
+    Ok(NodeTls::default().bridge_network(Some(proxy)))
+}
+
+fn is_proxied(url: &Uri, exceptions: &str) -> bool {
+    // The matcher would ignore a proxy whose URL is wrong, so it only judges the exceptions.
+    let matcher = Matcher::builder().https("http://proxy").no(exceptions).build();
+    let address = format!("{}:443", url.host().unwrap_or_default());
+    !parse::is_loopback(&address) && matcher.intercept(url).is_some()
+}
+
+/// The setting `bridge_http_proxy`, or the variable `HTTPS_PROXY`.
 #[derive(Debug, Clone)]
 pub(crate) struct HttpProxy(WebhookUrl);
 
@@ -58,6 +86,27 @@ impl HttpProxy {
             Ok(stream) => Ok(stream.into_inner()),
             Err(error) if error.source().is_some() => Err(cause(&error)),
             Err(error) => Err(io::Error::other(format!("{error}; {REFUSED}"))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_https_beyond_loopback_and_the_exceptions_takes_the_proxy() {
+        for (url, expected) in [
+            ("https://s3.example.com", true),
+            ("https://10.1.0.1:9000", true),
+            ("http://s3.example.com", false),
+            ("https://localhost:9000", false),
+            ("https://[::1]:9000", false),
+            ("https://s3.corp.example", false),
+            ("https://10.0.3.4", false),
+        ] {
+            let exceptions = ".corp.example, 10.0.0.0/16";
+            assert_eq!(is_proxied(&url.parse().unwrap(), exceptions), expected, "{url}");
         }
     }
 }
