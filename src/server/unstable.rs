@@ -49,7 +49,7 @@ pub mod http {
 pub mod machine {
     pub use crate::core::machine::{
         Batch, Bridge, Calendar, Channel, Command, DeadLetterEffect, Machine, Proxy,
-        RecordedOutcome, Removed, ReplayTo, Reply, SubjectKey, Target, USERS_MAX,
+        RecordedOutcome, Removed, ReplayTo, Reply, SnapshotError, SubjectKey, Target, USERS_MAX,
         WEBHOOK_REDELIVERY_DELAY, WEBHOOKS_MAX, WebhookUpdate, is_of_bridge,
     };
 
