@@ -82,7 +82,7 @@ fn without_any_one_old_rule_a_stored_log_gives_another_state() {
     use aqueduct_pure::machine::{OldRule, SWITCHED_OFF};
 
     // The rules that no leader's log reaches. They stay because the nodes of 0.6.0 follow them.
-    const UNREACHED: [OldRule; 5] = [
+    const UNREACHED: [OldRule; 4] = [
         // A leader changes the text only together with the count of failures.
         OldRule::RecordsReplaceFailureTexts,
         // A replay meets it only in a page with provenances, which no leader proposes below level 18.
@@ -91,8 +91,6 @@ fn without_any_one_old_rule_a_stored_log_gives_another_state() {
         OldRule::DelayedEventsPreventSealing,
         // It decides how the leader dials, and changes the state only when it ends.
         OldRule::BareBridgeAddressesArePlain,
-        // It needs a job that runs on after its erasure, which the samples lack.
-        OldRule::ErasedJobsStoreResults,
     ];
 
     let mut unneeded = Vec::new();
