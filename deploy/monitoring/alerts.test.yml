@@ -361,6 +361,23 @@ tests:
               summary: "The archive s3://b/p is 12m 0s behind"
               runbook: docs/operate/alerts.md#aqueductarchivelate
       - {alertname: AqueductArchiveLate, eval_time: 23m}
+  # Pruning fails until minute 40, and the leader changes at minute 11.
+  - name: AqueductArchiveNotPruned
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_archive_pruning_failing{job="aqueduct",instance="n1",archive="s3://b/p"}', values: 1x10 stale}
+      - {series: 'aqueduct_archive_pruning_failing{job="aqueduct",instance="n2",archive="s3://b/p"}', values: _x12 1x28 0x20}
+      - {series: 'aqueduct_archive_pruning_failing{job="aqueduct-quiet",instance="n1",archive="s3://b/p"}', values: 1x20 0x40}
+    alert_rule_test:
+      - {alertname: AqueductArchiveNotPruned, eval_time: 29m}
+      - alertname: AqueductArchiveNotPruned
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, archive: "s3://b/p"}
+            exp_annotations:
+              summary: "The archive s3://b/p is not pruned, so erased events stay in it"
+              runbook: docs/operate/alerts.md#aqueductarchivenotpruned
+      - {alertname: AqueductArchiveNotPruned, eval_time: 44m}
   - name: AqueductBacklogGrowing
     interval: 1m
     input_series:

@@ -46,11 +46,13 @@ browserTest("clocks are listed, and a wrong one is an alarm", async (open) => {
   await tab.find("link", "The clock of node 2 is 2 hours behind").waitFor();
 });
 
-browserTest("archives are listed with their lag, and a late one is an alarm", async (open) => {
+browserTest("archives are listed with their lag, and each trouble of one is an alarm", async (open) => {
   // `tests/cluster/archive.rs` has real archivers.
   const archives = [
     { url: "file:///<b>new</b>", index: 9, restorable_until_ms: null, lag_ms: 4000, is_late: false },
     { url: "s3://backups/shop", index: 5, restorable_until_ms: Date.now() - 600_000, lag_ms: 600_000, is_late: true },
+    { url: "s3://a/lost", index: 5, restorable_until_ms: null, lag_ms: 9000, lacks_objects: true },
+    { url: "s3://a/full", index: 5, restorable_until_ms: Date.now(), lag_ms: 0, pruning_failure: "it is refused" },
   ];
   const tab = await open("nodes", {});
   const json = { ...(await api("GET", "overview")), archives };
@@ -58,7 +60,11 @@ browserTest("archives are listed with their lag, and a late one is an alarm", as
   await tab.open("");
   await tab.row("file:///<b>new</b>").getByText("no base yet").waitFor();
   const alarms = tab.find("region", "Alarms").getByRole("link", { name: /^Archive / });
-  await until(() => alarms.allTextContents(), ["Archive s3://backups/shop is 10 min behind"]);
+  await until(() => alarms.allTextContents(), [
+    "Archive s3://backups/shop is 10 min behind",
+    "Archive s3://a/lost lacks objects",
+    "Archive s3://a/full is not pruned",
+  ]);
 });
 
 browserTest("dead letters that run out of room are an alarm with the way out", async (open) => {

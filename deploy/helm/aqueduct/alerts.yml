@@ -183,6 +183,13 @@ groups:
         annotations:
           summary: "The archive {{ $labels.archive }} is {{ $value | humanizeDuration }} behind"
           runbook: docs/operate/alerts.md#aqueductarchivelate
+      - alert: AqueductArchiveNotPruned
+        expr: max by (job, archive) (max_over_time(aqueduct_archive_pruning_failing[2m])) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive {{ $labels.archive }} is not pruned, so erased events stay in it"
+          runbook: docs/operate/alerts.md#aqueductarchivenotpruned
 
   - name: aqueduct-channels
     rules:

@@ -97,6 +97,17 @@ function ofArchive({ url, lag_ms, is_late }) {
   return is_late && alarm("bad", `Archive ${visible(url)} is ${duration(lag_ms)} behind`, text, []);
 }
 
+function ofArchiveObjects({ url, lacks_objects }) {
+  const text = "Its newest moment cannot be restored. Read the archiver's log, and find out what has deleted them.";
+  return lacks_objects && alarm("bad", `Archive ${visible(url)} lacks objects`, text, []);
+}
+
+function ofPruning({ url, pruning_failure: cause }) {
+  if (!cause) return false;
+  const text = `${sentence(visible(cause))} Erased events stay in the archive until it is pruned.`;
+  return alarm("warn", `Archive ${visible(url)} is not pruned`, text, []);
+}
+
 function ofLetterRoom({ channel, spent, message, hint }) {
   const title = `The dead letters of ${channel} are ${spent > 0 ? "full" : "nearly full"}`;
   const text = `${sentence(message)} ${sentence(hint)}`;
@@ -140,6 +151,8 @@ export function alarms({
     ...letterWarnings.map(ofLetterRoom),
     ...quotas.map(ofQuota),
     ...archives.map(ofArchive),
+    ...archives.map(ofArchiveObjects),
+    ...archives.map(ofPruning),
     ...webhooks.map(ofWebhook),
     ofMore("Failing or blocked webhooks", failingWebhooks - webhooks.length),
     ...proxies.map((proxy) => ofProxy(proxy, webhooks)),

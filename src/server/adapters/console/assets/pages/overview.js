@@ -129,7 +129,8 @@ function quotasCard(quotas) {
 }
 
 function archivesCard(archives) {
-  const until = ({ restorable_until_ms: ms }) => (ms === null ? muted("no base yet") : clock(ms));
+  const until = ({ restorable_until_ms: ms, lacks_objects }) =>
+    ms === null ? muted(lacks_objects ? "lacks objects" : "no base yet") : clock(ms);
   return card(
     { title: "Archives" },
     table({
