@@ -1,5 +1,6 @@
 //! The continuous archive: its archivers, and restores from it.
 
+mod archiver;
 mod damage;
 mod encryption;
 mod pruning;
@@ -65,13 +66,13 @@ async fn any_index_restores_across_seals_a_failover_and_a_killed_archiver() {
     }
 }
 
-async fn lag_metric(cluster: &Cluster) -> Option<f64> {
+async fn metric(cluster: &Cluster, name: &str) -> Option<f64> {
     let answer = Http::new(&cluster.local.nodes[0].ready.http_addr)
         .token(CLIENT_TOKEN)
         .get("/metrics")
         .await;
     let text = String::from_utf8_lossy(&answer.body);
-    let line = text.lines().find(|line| line.starts_with("aqueduct_archive_lag_seconds{"))?;
+    let line = text.lines().find(|line| line.starts_with(&format!("aqueduct_{name}{{")))?;
     Some(line.rsplit_once(' ').unwrap().1.parse().unwrap())
 }
 
@@ -100,7 +101,8 @@ async fn the_nodes_keep_the_log_for_a_hung_archiver_until_its_archive_is_forgott
     let lag_ms = |status: &Value| status["archives"][0]["lag_ms"].as_u64().unwrap();
     let later_ms = lag_ms(&cluster.until("it answers", |_| true).await) + 1000;
     let hung = cluster.until("the lag grows", |status| lag_ms(status) > later_ms).await;
-    let has_grown = async || lag_metric(&cluster).await > Some(later_ms as f64 / 1000.0);
+    let has_grown =
+        async || metric(&cluster, "archive_lag_seconds").await > Some(later_ms as f64 / 1000.0);
     eventually("the metric grows", has_grown).await;
     assert!(both(&cluster.run(&["status"]).await).contains(&url));
 
@@ -121,7 +123,8 @@ async fn the_nodes_keep_the_log_for_a_hung_archiver_until_its_archive_is_forgott
     archiver.stop().await;
     run(&cluster, &format!("archive forget {url}")).await;
     cluster.until("no archive is watched", watches_none).await;
-    eventually("the metric goes", async || lag_metric(&cluster).await.is_none()).await;
+    eventually("the metric goes", async || metric(&cluster, "archive_lag_seconds").await.is_none())
+        .await;
     publish_past_snapshots(&cluster, &mut orders).await;
     let archiver = Archiver::start(&cluster, &url);
     until_archived(&cluster, &url).await;

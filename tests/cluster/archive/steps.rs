@@ -77,8 +77,13 @@ impl Archiver {
     /// Sends SIGTERM, after which it must exit with 0.
     pub async fn stop(&mut self) {
         self.signal(Signal::TERM);
-        let status = tokio::time::timeout(SOON, self.process.wait()).await.unwrap().unwrap();
-        assert!(status.success(), "{status}: {}", self.log());
+        assert_eq!(self.exit_code().await, Some(0), "{}", self.log());
+    }
+
+    /// Waits until it has ended.
+    pub async fn exit_code(&mut self) -> Option<i32> {
+        let ended = tokio::time::timeout(SOON, self.process.wait()).await;
+        ended.unwrap_or_else(|_| panic!("it goes on: {}", self.log())).unwrap().code()
     }
 }
 
