@@ -3,6 +3,7 @@
 mod archiver;
 mod damage;
 mod encryption;
+mod erasures;
 mod pruning;
 mod restores;
 mod runbooks;

@@ -87,7 +87,7 @@ impl Archiver {
     }
 }
 
-async fn log_index(cluster: &Cluster) -> u64 {
+pub async fn log_index(cluster: &Cluster) -> u64 {
     run(cluster, "channel show default").await[0]["applied"].as_u64().unwrap()
 }
 
