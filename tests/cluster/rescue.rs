@@ -74,6 +74,41 @@ async fn a_rescue_brings_every_event_as_it_was_also_a_delayed_one() {
 }
 
 #[tokio::test]
+async fn a_repeated_rescue_adds_nothing_and_takes_no_line_for_published_that_was_not() {
+    let [diverged, live] = clusters([1, 1]).await;
+    for cluster in [&diverged, &live] {
+        cluster.lines(&["channel", "create", "orders", "--qos", "dedup_window=0"]).await;
+    }
+    diverged.lines(&["pub", "orders", "--count", "5", "--quiet"]).await;
+    let saved = String::from_utf8(diverged.run(&runbook()[0]).await.stdout).unwrap();
+    let lines = Vec::from_iter(saved.lines());
+    let publish = async |which: &[usize]| {
+        let file = live.path("orders.jsonl");
+        std::fs::write(&file, Vec::from_iter(which.iter().map(|at| lines[*at])).join("\n"))
+            .unwrap();
+        let output =
+            live.run(&[&runbook()[1][..], &["--file", file.to_str().unwrap()]].concat()).await;
+        (output.status.success(), both(&output), events(&live).await.len())
+    };
+    for (which, count) in [(&[1, 3][..], 2), (&[1, 3], 2), (&[1, 3, 4], 3)] {
+        let (is_ok, said, published) = publish(which).await;
+        assert!(is_ok && published == count, "{which:?}: {published}: {said}");
+    }
+    for (which, cause) in
+        [(&[1, 2, 3][..], "line 2 was not published"), (&[3, 1], "in their order")]
+    {
+        let (is_ok, said, published) = publish(which).await;
+        assert!(!is_ok && said.contains(cause) && published == 3, "{which:?}: {said}");
+    }
+
+    // Only a lane with a setting outlasts a day without use.
+    let lanes = both(&live.run(&["proxy", "ls", "orders"]).await);
+    let lane = lanes.split_whitespace().find(|word| word.starts_with("rescue-")).expect(&lanes);
+    let qos = live.lines(&["qos", "get", "orders", "--lane", lane]).await.remove(0);
+    assert!(qos.to_string().contains(r#""source":"lane""#), "{qos}");
+}
+
+#[tokio::test]
 async fn a_rescue_replaces_older_last_values_and_names_the_newer_ones_that_it_leaves() {
     let [diverged, live] = clusters([1, 1]).await;
     for cluster in [&diverged, &live] {

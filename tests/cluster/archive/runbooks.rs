@@ -1,13 +1,15 @@
-//! The commands of `docs/operate/archive.md`, with a directory in place of its bucket.
+//! The commands of `docs/operate/archive.md`, with a directory in place of its bucket, and with a bucket of
+//! SeaweedFS in a network namespace that has only loopback.
 
 use std::process::Stdio;
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
-use super::steps::{Archiver, Orders, key_file, keyed, start_on, until_archived, url};
+use super::s3::{INSIDE, URL, run_isolated, start_store};
+use super::steps::{Archiver, Orders, start_on, until_archived, url};
 use crate::filters::steps::{fails, ledger, publish, run};
 use crate::support::{Cluster, SOON, binary, both, cluster, clusters};
 
@@ -21,7 +23,7 @@ fn commands<const N: usize>(title: &str, url: &str) -> [String; N] {
     let lines = blocks.flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty());
     let own = |line: &str| {
         let line = line.replace("sudo -E -u aqueduct ", "").replace("/etc/aqueduct/", "");
-        line.replace("archive.key", &key_file(url)).replace("s3://backups/aqueduct", url)
+        line.replace("s3://backups/aqueduct", url)
     };
     let commands = Vec::from_iter(lines.map(own));
     commands.try_into().expect("as many commands as the test runs")
@@ -60,20 +62,41 @@ async fn receive(cluster: &Cluster, proxy: &str) -> Vec<Value> {
     events.iter().filter_map(|event| event.get("data").cloned()).collect()
 }
 
+/// The URL with the key file that the manual's commands have made in the cluster's directory.
+fn keyed(cluster: &Cluster, url: &str) -> String {
+    format!("{url} --key-file {}", cluster.path("archive.key").display())
+}
+
 #[tokio::test]
 async fn the_runbook_for_a_lost_site_brings_back_events_and_acknowledgements() {
-    let [mut lost, mut new] = clusters([1, 1]).await;
+    let [lost, new] = clusters([1, 1]).await;
     let url = url(&new);
+    lose_the_site(lost, new, url).await;
+}
+
+#[tokio::test]
+async fn the_runbook_for_a_lost_site_works_with_an_encrypted_bucket() {
+    if std::env::var_os(INSIDE).is_none() {
+        return run_isolated().await;
+    }
+    let [lost, new] = clusters([1, 1]).await;
+    let dir = tempfile::tempdir().unwrap();
+    let _store = start_store(&dir.path().join("store")).await;
+    lose_the_site(lost, new, URL.into()).await;
+}
+
+async fn lose_the_site(mut lost: Cluster, mut new: Cluster, url: String) {
     let [keygen, archive] = commands("Set up an archiver", &url);
     sh(&lost, &keygen).await;
+    std::fs::copy(lost.path("archive.key"), new.path("archive.key")).unwrap();
     let mut orders = Orders::create(&lost).await;
     run(&lost, "proxy create orders billing").await;
     let mut archiver = Archiver::spawn(shell(&lost, &lost.servers(), &archive));
-    until_archived(&lost, &keyed(&url)).await;
+    until_archived(&lost, &keyed(&lost, &url)).await;
     orders.publish(&lost, 100).await;
     run(&lost, "sub orders --name billing --max 40").await;
     ledger(&lost, "orders", "billing", json!({"acked": 40})).await;
-    until_archived(&lost, &keyed(&url)).await;
+    until_archived(&lost, &keyed(&lost, &url)).await;
     lost.until("the archive is watched", |status| status["archives"][0]["url"] == url).await;
     let checks: [_; 3] = commands("See that it works", &url);
     let [prune] = commands("Delete old moments", &url);
@@ -101,25 +124,65 @@ async fn the_runbook_for_a_lost_site_brings_back_events_and_acknowledgements() {
     let archiver = Archiver::spawn(shell(&new, &new.servers(), &archive));
     archiver.until_logged("a base is complete").await;
     sh(&new, &with(&verify, "--cluster ID", &format!("--cluster {id}"))).await;
-    fails(&new, &format!("archive show {}", keyed(&url)), 64, &format!("--cluster {id}")).await;
+    fails(&new, &format!("archive show {}", keyed(&new, &url)), 64, &format!("--cluster {id}"))
+        .await;
 }
 
 #[tokio::test]
-async fn the_runbook_for_a_purge_returns_the_jobs_to_that_proxy_alone_while_the_cluster_serves() {
+async fn the_runbook_for_a_purge_returns_the_jobs_to_that_proxy_alone_and_can_be_repeated() {
     let live = cluster(1, &[]).await;
-    let url = url(&live);
-    run(&live, "channel create orders --qos dedup_window=1h").await;
-    run(&live, "proxy create orders billing").await;
-    run(&live, "proxy create orders audit").await;
-    run(&live, &format!("archive keygen {}", key_file(&url))).await;
-    let _archiver = Archiver::start(&live, &keyed(&url));
-    until_archived(&live, &keyed(&url)).await;
+    undo_a_purge(&live, &url(&live)).await;
+}
+
+#[tokio::test]
+async fn the_runbook_for_a_purge_works_with_an_encrypted_bucket() {
+    if std::env::var_os(INSIDE).is_none() {
+        return run_isolated().await;
+    }
+    let live = cluster(1, &[]).await;
+    let _store = start_store(&live.path("store")).await;
+    undo_a_purge(&live, URL).await;
+}
+
+/// Takes steps 1 to 3, and returns the running copy and the command of step 4.
+async fn save_purged(live: &Cluster, url: &str, noon: &str) -> (Child, String) {
+    let [show, restore, mut node, mut save, rescue] = commands("Undo a purge", url);
+    let listed = sh(live, &with(&show, "2027-01-31T12:00:00Z", noon)).await;
+    let row = listed.lines().find(|row| row.contains("proxy purge")).expect(&listed);
+    assert!(row.contains("orders") && row.contains("billing"), "{row}");
+    sh(live, &with(&restore, "index:9000", row.split_whitespace().last().unwrap())).await;
+    // The manual's ports are sure to be free only in the namespace.
+    let has_own_ports = url != URL;
+    if has_own_ports {
+        node = (7500..=7503).fold(node, |line, port| with(&line, &format!(":{port}"), ":0"));
+    }
+    let mut copy = shell(live, &live.servers(), &with(&node, " &", ""));
+    let mut copy = copy.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut lines = BufReader::new(copy.stdout.as_mut().unwrap()).lines();
+    let ready = tokio::time::timeout(SOON, lines.next_line()).await.unwrap().unwrap();
+    let ready: Value = serde_json::from_str(&ready.expect("the copy starts")).unwrap();
+    if has_own_ports {
+        save = with(&save, "127.0.0.1:7500", ready["client_addr"].as_str().unwrap());
+    }
+    sh(live, &save).await;
+    (copy, rescue)
+}
+
+async fn undo_a_purge(live: &Cluster, url: &str) {
+    run(live, "channel create orders --qos dedup_window=1h").await;
+    run(live, "proxy create orders billing").await;
+    run(live, "proxy create orders audit").await;
+    let [keygen, archive] = commands("Set up an archiver", url);
+    sh(live, &keygen).await;
+    let _archiver = Archiver::spawn(shell(live, &live.servers(), &archive));
+    let keyed = keyed(live, url);
+    until_archived(live, &keyed).await;
     let jobs = |kind: &str, count| Vec::from_iter((0..count).map(|n| json!({kind: n})));
     let send = async |jobs: &[Value]| {
-        publish(&live, "orders", jobs.iter().map(|data| json!({"data": data}))).await
+        publish(live, "orders", jobs.iter().map(|data| json!({"data": data}))).await
     };
     send(&jobs("finished", 5)).await;
-    assert_eq!(receive(&live, "billing").await.len(), 5);
+    assert_eq!(receive(live, "billing").await.len(), 5);
     let mut purged = jobs("purged", 300);
     send(&purged).await;
     let with_id = async || {
@@ -129,33 +192,36 @@ async fn the_runbook_for_a_purge_returns_the_jobs_to_that_proxy_alone_while_the_
     };
     assert_eq!(with_id().await, false);
     purged.push(json!({"id": 17}));
-    assert_eq!(receive(&live, "audit").await.len(), 306);
-    run(&live, "proxy purge orders billing --yes").await;
+    assert_eq!(receive(live, "audit").await.len(), 306);
+    run(live, "proxy purge orders billing --yes").await;
     let noon = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let later = jobs("later", 3);
     send(&later[..1]).await;
-    until_archived(&live, &keyed(&url)).await;
+    until_archived(live, &keyed).await;
 
-    let [show, restore, node, save, rescue] = commands("Undo a purge", &url);
-    let listed = sh(&live, &with(&show, "2027-01-31T12:00:00Z", &noon)).await;
-    let row = listed.lines().find(|row| row.contains("proxy purge")).expect(&listed);
-    assert!(row.contains("orders") && row.contains("billing"), "{row}");
-    sh(&live, &with(&restore, "index:9000", row.split_whitespace().last().unwrap())).await;
-    let node = (7500..=7503)
-        .fold(with(&node, " &", ""), |line, port| with(&line, &format!(":{port}"), ":0"));
-    let mut copy = shell(&live, &live.servers(), &node);
-    let mut copy = copy.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-    let mut lines = BufReader::new(copy.stdout.take().unwrap()).lines();
-    let ready = tokio::time::timeout(SOON, lines.next_line()).await.unwrap().unwrap();
-    let ready: Value = serde_json::from_str(&ready.expect("the copy starts")).unwrap();
-    send(&later[1..2]).await;
-    sh(&live, &with(&save, "127.0.0.1:7500", ready["client_addr"].as_str().unwrap())).await;
-    send(&later[2..]).await;
-    let summary = sh(&live, &rescue).await;
-    assert!(summary.contains("acked") && summary.contains("301"), "{summary}");
+    let (mut copy, rescue) = save_purged(live, url, &noon).await;
+    send(&later[1..]).await;
+    run(live, "qos set orders max_queue_length=203 --yes").await;
+    let stopped = shell(live, &live.servers(), &format!("{rescue} --timeout 1s")).output().await;
+    let stopped = stopped.unwrap();
+    assert!(!stopped.status.success() && both(&stopped).contains("200 acked"), "{stopped:?}");
+    assert_eq!(receive(live, "billing").await, [&later[..], &purged[..200]].concat());
+
+    // All steps are repeated, after an erasure has taken one event from each side of the stop.
+    let erase = "events erase orders --filter \"data.purged = 7 OR data.purged = 250\" --yes";
+    run(live, erase).await;
+    purged.remove(250);
+    until_archived(live, &keyed).await;
+    copy.kill().await.unwrap();
+    std::fs::remove_dir_all(live.path("rescued")).unwrap();
+    let _copy = save_purged(live, url, &noon).await;
+    for _ in 0..2 {
+        let summary = sh(live, &rescue).await;
+        assert!(summary.contains("299 acked, 0 refused"), "{summary}");
+    }
 
     assert_eq!(with_id().await, true, "the id is still within the window");
-    assert_eq!(receive(&live, "billing").await, [&later[..], &purged[..]].concat());
-    assert_eq!(receive(&live, "audit").await, later);
+    assert_eq!(receive(live, "billing").await, purged[200..]);
+    assert_eq!(receive(live, "audit").await, later);
     live.audit().await;
 }

@@ -15,14 +15,14 @@ use crate::real_clients::tools;
 use crate::support::{Cluster, SOON, Slot, both, cluster, json_lines, tls_cluster};
 
 /// Set inside the namespace.
-const INSIDE: &str = "ARCHIVE_TEST_IS_ISOLATED";
+pub(super) const INSIDE: &str = "ARCHIVE_TEST_IS_ISOLATED";
 const ENDPOINT: &str = "http://127.0.0.1:8333";
 const KEY_ID: &str = "the-key-of-the-tests";
 const SECRET: &str = "the-secret-of-the-tests";
-const URL: &str = "s3://backups/aqueduct";
+pub(super) const URL: &str = "s3://backups/aqueduct";
 
 /// Runs the current test in new namespaces, which end with it.
-async fn run_isolated() {
+pub(super) async fn run_isolated() {
     if ["weed", "unshare", "ip", "mount", "curl"].iter().any(|name| tools::on_path(name).is_none())
     {
         return;
@@ -55,7 +55,7 @@ async fn run_isolated() {
 }
 
 /// Starts the store on a directory, and waits until it takes an object in the bucket `backups`.
-async fn start_store(dir: &Path) -> Child {
+pub(super) async fn start_store(dir: &Path) -> Child {
     // It has sockets with fixed names in /tmp, so its directory is mounted there. That may hide its program.
     let script = "exec 3<\"$(command -v weed)\"; mount --bind . /tmp; exec /proc/self/fd/3 server \
                   -dir=/tmp -ip=127.0.0.1 -master.telemetry=false -master.volumeSizeLimitMB=64 \
