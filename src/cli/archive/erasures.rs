@@ -32,13 +32,13 @@ impl Reader {
                     found.note_state(state.machine());
                 }
                 let pieces = inventory.pieces_after(base.id.index, last);
-                let is_whole = self.read_pieces(&pieces, &mut |log| {
+                let mut apply = |log: &ArchivedLog| {
                     let applied = state.apply(log, last, &mut |before, entry| {
                         found.note_entry(Some(before), entry)
                     });
                     applied.is_ok()
-                });
-                if !is_whole.await? {
+                };
+                if !self.read_pieces(&pieces, &mut apply).await? {
                     // In another history, the same sequences mean other events.
                     found.note_unread(state.last().index.min(newest - 1).max(seen) + 1, newest);
                     break;
