@@ -109,7 +109,7 @@ impl Process<'_> {
         loop {
             let archiver = self.start(store).await?;
             tokio::select! {
-                result = archiver.finish() => return result.map(|()| None),
+                is_finished = archiver.finish() => if is_finished? { return Ok(None) },
                 result = archiver.follow_log() => result?,
                 () = archiver.report(), if !self.settings.is_once => {}
                 () = archiver.watch_store() => {}
@@ -139,8 +139,9 @@ struct Archiver<'a> {
 }
 
 impl Archiver<'_> {
-    /// Returns after a signal, once the other tasks have stored all that was acknowledged before it.
-    async fn finish(&self) -> Result<(), Failure> {
+    /// Returns after a signal, once the other tasks have stored all that was acknowledged before it. `false`
+    /// if the store has lost some of that, so that the archiver has to start over.
+    async fn finish(&self) -> Result<bool, Failure> {
         while !self.process.is_stopping.get() {
             sleep(CHECK_EVERY).await;
         }
@@ -152,6 +153,13 @@ impl Archiver<'_> {
         while !self.reached.borrow().can_restore(end) {
             sleep(CHECK_EVERY).await;
         }
-        Ok(())
+        let mut outage = Outage::new("checking the store", self.process);
+        loop {
+            match self.has_lost_objects().await {
+                Ok(has_lost) => return Ok(!has_lost),
+                Err(failure) => outage.warn(&failure),
+            }
+            sleep(COPY_EVERY).await;
+        }
     }
 }

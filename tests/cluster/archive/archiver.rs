@@ -155,8 +155,10 @@ async fn a_leader_that_has_just_joined_gives_the_log_of_another_node_while_a_thi
 async fn an_archive_that_is_gone_is_reported_and_begins_again_only_once_it_is_forgotten() {
     let cluster = cluster(1, &[]).await;
     let (url, dir, away) = (url(&cluster), cluster.path("archive"), cluster.path("away"));
-    start_reported(&cluster).await.stop().await;
+    let mut archiver = start_reported(&cluster).await;
     fs::rename(&dir, &away).unwrap();
+    archiver.signal(Signal::TERM);
+    assert_eq!(archiver.exit_code().await, Some(1), "{}", archiver.log());
     for flag in ["", "--once"] {
         fails(&cluster, &format!("archive run {url} {flag}"), 1, "has no base of it").await;
     }

@@ -68,29 +68,41 @@ impl Archiver<'_> {
     /// Returns when the store has lost an object that the newest moment needs, so that no moment is reported that
     /// cannot be restored.
     pub(super) async fn watch_store(&self) {
+        let mut outage = Outage::new("checking the store", self.process);
         let mut pause = REPORT_EVERY;
         loop {
             sleep(pause).await;
             let began = Instant::now();
-            let base = self.reached.borrow().usable_base().map(|base| base.id);
-            let Some((base, last)) = base.zip(self.reached.borrow().last) else { continue };
-            // If the store is down, copying the log fails too, and says so.
-            let Ok(inventory) = Inventory::read_from(&self.folder, base, last.index).await else {
-                continue;
-            };
-            if key_use::refuse_mixing(&self.folder, &inventory).is_err() {
-                return;
-            }
-            if inventory.route(last.index.max(base.index)).is_none() {
-                warn!(
-                    target: LOG_TARGET,
-                    "objects that the newest moment needs are gone from the store, and are sent again; only --keep \
-                     may delete there, so remove any expiry rule"
-                );
-                return;
+            match self.has_lost_objects().await {
+                Ok(true) => return,
+                Ok(false) => outage.end(),
+                // The time that a failure has taken says nothing about the archive's size.
+                Err(failure) => {
+                    outage.warn(&failure);
+                    continue;
+                }
             }
             let least = WATCH_PAUSE_USUAL.min(pause * 2);
             pause = (began.elapsed() * WATCH_PAUSE_FACTOR).clamp(least, WATCH_PAUSE_MAX);
         }
+    }
+
+    /// Whether the store no longer gives the moment that the archiver has reached.
+    pub(super) async fn has_lost_objects(&self) -> Result<bool, Failure> {
+        let base = self.reached.borrow().usable_base().map(|base| base.id);
+        let Some((base, last)) = base.zip(self.reached.borrow().last) else { return Ok(false) };
+        let inventory = Inventory::read_from(&self.folder, base, last.index).await?;
+        if key_use::refuse_mixing(&self.folder, &inventory).is_err() {
+            return Ok(true);
+        }
+        let has_lost = inventory.route(last.index.max(base.index)).is_none();
+        if has_lost {
+            warn!(
+                target: LOG_TARGET,
+                "objects that the newest moment needs are gone from the store; only --keep may delete there, so \
+                 remove any expiry rule"
+            );
+        }
+        Ok(has_lost)
     }
 }
