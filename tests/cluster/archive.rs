@@ -9,6 +9,7 @@ mod restores;
 mod runbooks;
 mod s3;
 pub mod steps;
+mod stores;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};

@@ -250,6 +250,22 @@ mod tests {
         assert_eq!(code_and_message(b"<html>hidden</html>"), "");
     }
 
+    #[tokio::test]
+    async fn the_wait_for_the_answer_to_an_upload_does_not_grow_with_what_was_sent() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/bucket/object", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            tokio::io::copy(&mut socket, &mut tokio::io::sink()).await
+        });
+        let client = Client::default();
+        // This spares the test the time for buffers.
+        client.buffered_bytes.store(0, Relaxed);
+        let request = Request::put(url).body(Parts::from([Bytes::from(vec![0; 8 << 20])])).unwrap();
+        let error = timeout(SILENCE_MAX * 3, client.exchange(request)).await.unwrap().unwrap_err();
+        assert!(error.to_string().contains("does not answer"), "{error}");
+    }
+
     #[test]
     fn an_error_or_a_broken_listing_is_no_success_whatever_its_status() {
         let page =

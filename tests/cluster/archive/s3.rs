@@ -54,6 +54,19 @@ pub(super) async fn run_isolated() {
     assert!(output.status.success() && both(&output).contains("1 passed"), "{}", both(&output));
 }
 
+/// The store's answer, if it is a success.
+pub(super) async fn s3_request(method: &str, path: &str, body: &str) -> Option<String> {
+    let mut curl = Command::new("curl");
+    curl.args(["--fail", "--max-time", "30", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+    curl.args(["--user", &format!("{KEY_ID}:{SECRET}"), "--request", method]);
+    curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
+    if !body.is_empty() {
+        curl.args(["--data", body]);
+    }
+    let output = curl.arg(format!("{ENDPOINT}/{path}")).output().await.unwrap();
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
 /// Starts the store on a directory, and waits until it takes an object in the bucket `backups`.
 pub(super) async fn start_store(dir: &Path) -> Child {
     // It has sockets with fixed names in /tmp, so its directory is mounted there. That may hide its program.
@@ -65,21 +78,11 @@ pub(super) async fn start_store(dir: &Path) -> Child {
     let mut command = Command::new("unshare");
     command.args(["--mount", "sh", "-ec", script]).current_dir(dir).kill_on_drop(true);
     let mut store = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
-    let put = async |path: &str, body: &str| {
-        let mut curl = Command::new("curl");
-        curl.args(["--fail", "--max-time", "30", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
-        curl.args(["--user", &format!("{KEY_ID}:{SECRET}"), "--request", "PUT"]);
-        curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
-        if !body.is_empty() {
-            curl.args(["--data", body]);
-        }
-        curl.arg(format!("{ENDPOINT}/{path}")).output().await.unwrap().status.success()
-    };
     eventually("the store takes an object", async || {
         let log = fs::read_to_string(dir.with_extension("log")).unwrap_or_default();
         assert!(store.try_wait().unwrap().is_none(), "the store has ended: {log}");
-        put("backups", "").await;
-        put("backups/aqueduct-notes", "beside the prefix").await
+        s3_request("PUT", "backups", "").await;
+        s3_request("PUT", "backups/aqueduct-notes", "beside the prefix").await.is_some()
     })
     .await;
     store
