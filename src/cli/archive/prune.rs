@@ -96,6 +96,18 @@ impl Reader {
             };
             self.folder.delete_versions(is_unneeded).await?;
         }
+        // The files that stay may have erased events.
+        let damaged = self
+            .inventory
+            .damaged
+            .iter()
+            .find(|(object, _)| matches!(object, Object::Base(id) if id.index >= first_index));
+        if let Some((_, why)) = damaged.filter(|_| first_index > 0) {
+            return Err(super::failure(
+                format!("no file is pruned, because a kept base cannot be read: {why}"),
+                "delete that base from the store; the log and the base before it give the same moments",
+            ));
+        }
         Ok(Pruned {
             bases: bases.len(),
             log_objects: log.len(),

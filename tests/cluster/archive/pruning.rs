@@ -71,3 +71,24 @@ async fn recent_moments_are_not_pruned_while_their_files_are_missing() {
     let now = files(&dir);
     assert!(all.iter().all(|file| now.contains(file)), "{all:?} {now:?}");
 }
+
+#[tokio::test]
+async fn pruning_fails_and_deletes_no_file_while_a_kept_base_is_damaged() {
+    let cluster = cluster(1, &[]).await;
+    History::write(&cluster).await;
+    let (url, dir) = (url(&cluster), cluster.path("archive"));
+    let folder = dir.join(show(&cluster, &url).await["cluster_id"].as_str().unwrap());
+    let (all, newest) = (files(&folder.join("files")), files(&folder.join("bases")).pop_last());
+    let newest = newest.unwrap();
+    let mut bytes = fs::read(&newest).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&newest, bytes).unwrap();
+    let prune = format!("archive prune {url} --keep 1ms");
+    fails(&cluster, &prune, 1, "a kept base cannot be read").await;
+    assert_eq!(files(&folder.join("files")), all);
+
+    fs::remove_file(&newest).unwrap();
+    run(&cluster, &prune).await;
+    assert!(files(&folder.join("files")).len() < all.len());
+    assert_eq!(restored_orders(&restore(&cluster, &url).await), 60);
+}

@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 
 use super::s3::{INSIDE, URL, run_isolated, s3_request, start_store};
 use super::steps::{Archiver, History, Orders, eventually, files, until_archived, url};
-use crate::filters::steps::{run, words};
+use crate::filters::steps::{fails, run, words};
 use crate::real_clients::tools;
 use crate::support::{Cluster, SOON, both, cluster};
 
@@ -135,7 +135,7 @@ async fn pruning_removes_the_versions_of_what_it_deletes_and_no_others() {
 
     // Somebody else deletes the newest base, and may want it back with its files.
     s3_request("DELETE", &format!("backups/{newest_base}"), "").await.unwrap();
-    run(&cluster, &prune).await;
+    fails(&cluster, &prune, 1, "something else has deleted").await;
     let versions = keys("versions=").await;
     assert!(left.iter().all(|key| versions.contains(key)), "{versions:?}");
 }

@@ -8,6 +8,7 @@ use super::explain::if_present;
 use super::folder::REQUESTS_AT_ONCE;
 use super::{Folder, Listings, Place};
 use crate::archive::bucket::Bucket;
+use crate::archive::failure;
 use crate::archive::object::{BASES, FILES, LOG, Object, PLANS};
 use crate::support::exit::Failure;
 
@@ -26,6 +27,10 @@ struct History {
     versions: BTreeSet<(bool, String)>,
 }
 
+fn advise(failure: Failure) -> Failure {
+    if failure.retryable { failure } else { failure.hint(HINT) }
+}
+
 impl Folder {
     /// Removes all versions of each deleted object for which `is_unneeded` holds. The other deleted ones are
     /// not this program's doing, and somebody may want them back.
@@ -40,7 +45,7 @@ impl Folder {
         self.delete_unneeded(bucket, &is_unneeded).await.map_err(|mut failure| {
             let kept = "the bucket keeps old versions of deleted objects, with their events: ";
             failure.message.insert_str(0, kept);
-            if failure.retryable { failure } else { failure.hint(HINT) }
+            failure
         })
     }
 
@@ -50,15 +55,22 @@ impl Folder {
         is_unneeded: &impl Fn(&Object) -> bool,
     ) -> Result<(), Failure> {
         let mut refusal = None;
-        let mut hides_kept_base = false;
+        let mut hidden_base = None;
         for kind in [BASES, LOG, PLANS, FILES] {
-            // Nobody knows which files that base needs when it is put back.
-            if kind == FILES && hides_kept_base {
-                break;
-            }
             let mut deleted = self.deleted(bucket, kind).await?;
-            hides_kept_base |= kind == BASES && !deleted.keys().all(is_unneeded);
+            if kind == BASES {
+                hidden_base = deleted.keys().find(|base| !is_unneeded(base)).cloned();
+            }
             deleted.retain(|object, _| is_unneeded(object));
+            // Nobody knows which files that base needs when it is put back.
+            if let Some(base) =
+                hidden_base.as_ref().filter(|_| kind == FILES && !deleted.is_empty())
+            {
+                return Err(failure(
+                    format!("something else has deleted {}, which may need them", self.name(base)),
+                    "remove the delete markers of that base and its files, or all versions of that base",
+                ));
+            }
             let mut results = stream::iter(&deleted)
                 .map(|(object, history)| self.delete_history(bucket, object, history))
                 .buffered(REQUESTS_AT_ONCE);
@@ -90,7 +102,7 @@ impl Folder {
         let mut after = None;
         loop {
             let request = || bucket.versions(&prefix, after.as_ref());
-            let page = self.store.ask("list the versions in", request).await?;
+            let page = self.store.ask("list the versions in", request).await.map_err(advise)?;
             let next = page.next_page();
             if next.is_some() && next == after {
                 return Err(self.store.endless_listing());
@@ -127,7 +139,7 @@ impl Folder {
         let path = &self.path(&object.to_string());
         for (_, version) in &history.versions {
             let request = || async move { if_present(bucket.delete_version(path, version).await) };
-            self.store.ask("delete versions from", request).await?;
+            self.store.ask("delete versions from", request).await.map_err(advise)?;
         }
         Ok(())
     }
