@@ -172,11 +172,17 @@ impl Keys {
     /// so a keyed digest of the checksum stands there.
     pub fn file(&self, key: Option<KeyId>, file: &FileInfo) -> Object {
         let FileInfo { name, len, crc } = file;
-        let crc = key.and_then(|id| self.find(id)).map_or(*crc, |key| {
-            let clear = format!("{name}-{len}-{crc:08x}");
-            u32::from_be_bytes(digest(&key.secret, b"name ", clear.as_bytes()))
-        });
-        Object::File { name: name.clone(), len: *len, crc, key }
+        let Some(found) = key.and_then(|id| self.find(id)) else {
+            return Object::File { name: name.clone(), len: *len, crc: *crc, key };
+        };
+        let clear = format!("{name}-{len}-{crc:08x}");
+        let crc = u32::from_be_bytes(digest(&found.secret, b"name ", clear.as_bytes()));
+        // The name that a node gives a page file ends with a checksum too.
+        let name = match name.rsplit_once('-') {
+            Some((front, _)) if name.starts_with("page-") => front.to_string(),
+            _ => name.clone(),
+        };
+        Object::File { name, len: *len, crc, key }
     }
 
     /// Encrypts in place. `name` is the object's name within its archive.
@@ -357,6 +363,11 @@ mod tests {
         let crcs = [10, crc_of(&one, 10), crc_of(&one, 11), crc_of(&two, 10)];
         assert_eq!(std::collections::BTreeSet::from(crcs).len(), 4);
         assert_ne!(crcs[1] ^ crcs[2], 10 ^ 11);
+
+        let page = FileInfo { name: "page-22-00-0000-7a721ecf".into(), len: 7, crc: 10 };
+        let object = one.file(one.writing(), &page);
+        assert!(object.to_string().starts_with("files/page-22-00-0000-7-"), "{object}");
+        assert_eq!(Object::parse(&object.to_string()), Some(object));
     }
 
     #[test]

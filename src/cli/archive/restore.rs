@@ -52,8 +52,9 @@ impl Reader {
             .await?;
         } else {
             let mut files = self.folder.get_all(self.folder.files(&record));
-            while let Some((Object::File { name, .. }, bytes)) = files.try_next().await? {
-                installing.write(&name, 0, &bytes).map_err(OfflineError::from)?;
+            for file in &record.head.files {
+                let Some((_, bytes)) = files.try_next().await? else { break };
+                installing.write(&file.name, 0, &bytes).map_err(OfflineError::from)?;
                 progress.add(bytes.len());
             }
         }

@@ -78,7 +78,7 @@ async fn no_object_shows_an_event_a_secret_or_a_checksum_and_a_copy_of_the_archi
             |path: &PathBuf| String::from_utf8_lossy(&fs::read(path).unwrap()).contains(text);
         files(dir).into_iter().filter(holds).count()
     };
-    for text in ["planted-channel", "planted-event", "planted-path", "planted-secret", "snap-"] {
+    for text in ["planted-channel", "planted-event", "planted-path", SECRET, "snap-"] {
         assert!(holders(&clear, text) > 0, "{text} is not even in the archive in clear");
         assert_eq!(holders(&cluster.path("archive"), text), 0, "{text}");
     }
