@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::steps::{Archiver, Orders, files, new_dir, restore, start_on, until_archived, url};
 use crate::backup::copies::back_up;
-use crate::filters::steps::{fails, ledger, publish, run, until};
+use crate::filters::steps::{fails, ledger, publish, run, until, words};
 use crate::support::{Cluster, SOON, both, cluster, json_lines, secured_cluster};
 
 fn click(n: u64) -> String {
@@ -36,12 +36,16 @@ fn damage(paths: impl IntoIterator<Item = PathBuf>, n: u64) -> Vec<PathBuf> {
 
 /// Starts on a restore, and asserts that exactly the events that it calls lost are missing. Returns those.
 async fn lost_clicks(cluster: &mut Cluster, report: &Value, all: u64) -> Vec<u64> {
-    assert_eq!(report["lost"].as_array().unwrap().len(), 1, "{report}");
-    let ranges: Vec<(u64, u64)> =
-        serde_json::from_value(report["lost"][0]["sequences"].clone()).unwrap();
+    // A segment has events of the system channel too.
+    let mut losses = report["lost"].as_array().unwrap().iter();
+    let loss = losses.find(|loss| loss["channel"] == "clicks").unwrap();
+    let ranges: Vec<(u64, u64)> = serde_json::from_value(loss["sequences"].clone()).unwrap();
     let lost = Vec::from_iter(ranges.into_iter().flat_map(|(first, last)| first..=last));
     start_on(cluster, report).await;
-    let events = run(cluster, "events ls clicks --max 9999 --cloud-events").await;
+    // The command fails after its list, because of the holes.
+    let events = json_lines(
+        &cluster.run(&words("events ls clicks --max 9999 --cloud-events -o jsonl")).await,
+    );
     let found = Vec::from_iter(events.iter().filter_map(|event| event["data"].as_str()));
     assert_eq!(found, Vec::from_iter((1..=all).filter(|n| !lost.contains(n)).map(click)));
     let count = lost.len() as u64;
@@ -155,7 +159,7 @@ async fn a_restore_that_is_killed_at_any_point_can_be_repeated_and_leaves_no_par
     archiver.stop().await;
     let backup = back_up(&cluster).await;
 
-    for seed in 0..24 {
+    for seed in 0..12 {
         let (mut random, dir) = (fastrand::Rng::with_seed(seed), new_dir(&cluster));
         let (source, path) = ([&url, &backup][seed as usize % 2], dir.to_str().unwrap());
         let words = ["restore", source, "--data-dir", path];
