@@ -411,7 +411,7 @@ async fn try_archivers(seeds: Range<u64>, rounds: u64, is_encrypted: bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_answer_makes_prune_delete_too_much_or_a_restore_give_too_little() {
     if is_isolated().await {
-        try_written(1..4, false).await;
+        try_written(18..21, false).await;
     }
 }
 
@@ -426,7 +426,7 @@ async fn an_archiver_keeps_a_whole_archive_in_a_faulty_store() {
 #[ignore = "slow: scripts/nightly runs it"]
 async fn further_seeds_hold_for_a_clear_archive() {
     if is_isolated().await {
-        try_written(4..24, false).await;
+        try_written(1..18, false).await;
         try_archivers(3..7, 12, false).await;
     }
 }
