@@ -85,8 +85,8 @@ impl Saved {
         let Some(item) = self.held.front().filter(|_| self.is_at_gap()) else { return Ok(()) };
         let follows = |mark: &Mark| Some(mark.rescue) == self.rescue && mark.seq > self.next;
         let Some(mark) = item.mark.filter(follows) else {
-            let why = "this event was not saved after the one before it";
-            return Err(item.position.invalid(why).hint(
+            let why = format!("{} was not saved after the event before it", item.position);
+            return Err(Failure::usage(why).hint(
                 "publish each file of `events ls --for-rescue` by itself, with its lines in their order",
             ));
         };
