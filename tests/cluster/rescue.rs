@@ -105,7 +105,7 @@ async fn a_repeated_rescue_adds_nothing_and_takes_no_line_for_published_that_was
     let lanes = both(&live.run(&["proxy", "ls", "orders"]).await);
     let lane = lanes.split_whitespace().find(|word| word.starts_with("rescue-")).expect(&lanes);
     let qos = live.lines(&["qos", "get", "orders", "--lane", lane]).await.remove(0);
-    assert!(qos.to_string().contains(r#""source":"lane""#), "{qos}");
+    assert!(qos.to_string().contains(r#""effective_from":"lane""#), "{qos}");
 }
 
 #[tokio::test]
