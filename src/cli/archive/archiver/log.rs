@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use tokio::time::sleep_until;
+use tokio::time::{sleep, sleep_until};
 use tracing::warn;
 
 use super::outage::Outage;
@@ -20,6 +20,8 @@ use crate::support::exit::Failure;
 use crate::types::NodeId;
 use crate::wire::admin::EntryMark;
 
+/// How often missing entries are asked for again. The member that has them may have been busy or restarting.
+const GAP_RETRIES: u32 = 4;
 /// How many of the newest pieces are searched for a report. There is one in about 16.
 const SEARCHED_MAX: usize = 64;
 
@@ -68,12 +70,19 @@ impl Archiver<'_> {
 
     /// Stores the log up to its end, and returns the leader's id.
     async fn catch_up(&self, leader: &Admin) -> Result<NodeId, Stop> {
+        let mut retries = 0;
         loop {
             let last = self.reached.borrow().last;
             let Read { log, bytes, follows, answered_by } =
                 read_log(leader, last.map(|last| last.index)).await?;
             let after = log.after;
             let gap_after = last.map(|last| last.index).filter(|index| *index < after.index);
+            if gap_after.is_some() && retries < GAP_RETRIES {
+                retries += 1;
+                sleep(COPY_EVERY).await;
+                continue;
+            }
+            retries = 0;
             if let Some(last) = last
                 && (last.is_contradicted_by(after, follows)
                     || (gap_after.is_some() && self.has_unknown_report(leader).await?))

@@ -21,8 +21,8 @@ use crate::wire::features::NODE_LOG;
 
 /// The lag from which an archive is reported as late. The alert in `deploy/monitoring` has the same.
 const LATE_MS: u64 = 300_000;
-/// How long the leader waits for the log of another member.
-const MEMBER_WAIT: Duration = Duration::from_secs(5);
+/// How long the leader waits for the log of another member. An archiver waits for 15 s by default.
+const MEMBER_WAIT: Duration = Duration::from_secs(12);
 /// The characters that are kept of the cause for which pruning has failed.
 const CAUSE_CHARS_MAX: usize = 400;
 
