@@ -102,8 +102,9 @@ async fn a_repeated_rescue_adds_nothing_and_takes_no_line_for_published_that_was
     }
 
     // Only a lane with a setting outlasts a day without use.
-    let lanes = both(&live.run(&["proxy", "ls", "orders"]).await);
-    let lane = lanes.split_whitespace().find(|word| word.starts_with("rescue-")).expect(&lanes);
+    let listed = live.lines(&["proxy", "ls", "orders"]).await.remove(0);
+    let mut names = listed["lanes"].as_array().unwrap().iter().filter_map(|of| of["name"].as_str());
+    let lane = names.find(|name| name.starts_with("rescue-")).expect("the rescue's lane");
     let qos = live.lines(&["qos", "get", "orders", "--lane", lane]).await.remove(0);
     assert!(qos.to_string().contains(r#""effective_from":"lane""#), "{qos}");
 }
