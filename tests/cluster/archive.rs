@@ -5,6 +5,7 @@ mod damage;
 mod encryption;
 mod erasures;
 mod pruning;
+mod rescues;
 mod restores;
 mod runbooks;
 mod s3;

@@ -32,7 +32,11 @@ async fn list(common: &Common, flags: &EventsLs) -> Result<(), Failure> {
     let EventsLs { channel, max, .. } = flags;
     let mut query = query(&flags.selection, flags.from)?;
     if flags.for_rescue {
-        return super::rescue::save(common, channel, query).await;
+        super::rescue::save(common, channel, query).await?;
+        if flags.selection.proxy.is_some() {
+            lost::warn_of_holes(common, channel, flags.from).await?;
+        }
+        return Ok(());
     }
     query.max = Some(*max);
     let printer = Printer { common, flags: &flags.format, channel, single: *max == 1 };

@@ -51,7 +51,8 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     let (rescue_lane, mut source) = match source {
         Source::Input(input) if flags.rescued && flags.lane.is_none() => {
             let saved = Saved::begin(input).await;
-            (saved.lane(flags), Source::Saved(saved))
+            let recipient = saved::recipient(common, flags).await?;
+            (saved.lane(&recipient), Source::Saved(saved))
         }
         source => (None, source),
     };
@@ -86,6 +87,8 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     }
     note_best_effort(&publisher);
     let mut report = Report::new(common.output, flags.quiet, &publisher);
+    report.is_rescue = flags.rescued;
+    report.has_rescue_lane = rescue_lane.is_some();
     let pumped = pump_all(&publisher, &mut source, &mut report, &mut waiting).await;
     report.left_out = left_out.map_or(0, |count| count.load(Ordering::Relaxed));
     let exit = report.end(pumped.map_err(|failure| match flags.file {

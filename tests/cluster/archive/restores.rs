@@ -94,6 +94,12 @@ async fn damage_in_all_bases_or_in_a_backup_costs_only_the_damaged_events() {
     fails(&cluster, &refused, 1, "--give-up-lost").await;
     let report = restore(&cluster, &format!("{backup} --give-up-lost")).await;
     assert_eq!(lost_clicks(&mut cluster, &report, 1400).await, [7]);
+    let saved = cluster.run(&words("events ls clicks --proxy counter --for-rescue")).await;
+    let said = String::from_utf8_lossy(&saved.stderr);
+    assert!(
+        saved.status.success() && said.contains("lost, 1 event of channel clicks: 7"),
+        "{said}"
+    );
 }
 
 #[tokio::test]

@@ -1,11 +1,12 @@
 //! `events give-up-lost`: finds the events that no member can read, and records them as lost.
 
 use crate::args::{Common, EventsGiveUpLost};
+use crate::client::AdminError;
 use crate::support::connect::Admin;
 use crate::support::exit::Failure;
 use crate::support::{confirm, connect, output};
-use crate::types::{Name, Seq, SeqRange};
-use crate::wire::admin::EventsLost;
+use crate::types::{Code, Name, Seq, SeqRange, Start, TypePattern};
+use crate::wire::admin::{EventQuery, EventsLost};
 
 /// The most ranges that a sentence names.
 const NAMED_MAX: usize = 10;
@@ -35,6 +36,41 @@ pub async fn give_up(common: &Common, flags: &EventsGiveUpLost) -> Result<(), Fa
         }
         _ => format!("gave up {}", describe(channel, lost)),
     });
+    Ok(())
+}
+
+/// Warns of the events from `from` on that were given up. A list of a proxy's pending events does not show them,
+/// because they count as discarded.
+pub async fn warn_of_holes(common: &Common, channel: &Name, from: Start) -> Result<(), Failure> {
+    let admin = connect::admin(common)?;
+    let mut first = EventQuery::default();
+    first.from = from;
+    // The node does not read events of other types, and any type will do.
+    first.types.extend("aqueduct.none".parse::<TypePattern>().ok());
+    let mut lost = EventsLost::default();
+    let mut next = Some(first);
+    while let Some(query) = next {
+        let page = match admin.events(channel, &query).await {
+            Ok(answer) => answer.value,
+            // The right to one proxy's events is enough to save them.
+            Err(AdminError::Refused(refusal)) if refusal.code == Code::NotAllowed => {
+                output::warn("the history was not checked for lost events", &refusal.message);
+                break;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        lost.sequences.insert_all(&page.lost);
+        next = query.after(&page);
+    }
+    lost.events = lost.sequences.count();
+    if lost.events > 0 {
+        let message =
+            format!("the output lacks what was given up as lost, {}", describe(channel, &lost));
+        output::warn(
+            &message,
+            "the proxy may have waited for those; if an intact copy exists, save from it",
+        );
+    }
     Ok(())
 }
 

@@ -17,6 +17,13 @@ const LOOK_FIRST: &str = "the last attempt has no certain answer, so check the c
     look for the event in the channel before you send it again; within dedup_window, an event \
     with an id is safe to repeat";
 
+const RESCUE_ANEW: &str = "if they are needed once more, as after a second purge, save them with \
+    another --from, such as --from 1, which makes them another rescue";
+
+const RESCUE_THE_REST: &str = "an earlier run of this rescue did not have this event. Save the events \
+    with another --from, such as this sequence, which makes them another rescue; then delete the lines \
+    that earlier runs had, and publish the rest";
+
 /// The outcomes of one run of `pub` or `serve`.
 pub struct Report {
     format: Format,
@@ -26,6 +33,12 @@ pub struct Report {
     acked: u64,
     refused: u64,
     unknown: u64,
+    /// The acknowledged events that the cluster already had.
+    duplicates: u64,
+    /// Whether the summary tells new events from duplicates.
+    pub is_rescue: bool,
+    /// Whether the lane and its sequences come from the saved events, and not from the user.
+    pub has_rescue_lane: bool,
     /// Records of the input that an earlier run published.
     pub skipped: u64,
     /// Rescued events that would have replaced a newer last value.
@@ -52,6 +65,9 @@ impl Report {
             acked: 0,
             refused: 0,
             unknown: 0,
+            duplicates: 0,
+            is_rescue: false,
+            has_rescue_lane: false,
             skipped: 0,
             left_out: 0,
             outage: None,
@@ -100,6 +116,9 @@ impl Report {
             match &range.fate {
                 PublishOutcome::Accepted { first_seq, duplicate } => {
                     self.acked += count;
+                    if *duplicate {
+                        self.duplicates += count;
+                    }
                     for i in (0..count).filter(|_| !self.quiet) {
                         // If the original sequence is no longer known, it is 0 for the whole range.
                         let seq = if *first_seq == 0 { 0 } else { first_seq + i };
@@ -139,6 +158,9 @@ impl Report {
         // The rejection may be that of an earlier attempt, whose hint is to send the event again.
         if is_unknown && rejection.code.retryable() {
             failure.hint = LOOK_FIRST.into();
+        }
+        if self.has_rescue_lane && rejection.code == Code::OutOfSequence {
+            failure.hint = RESCUE_THE_REST.into();
         }
         if let (Code::NoLeader, Some(outage)) = (rejection.code, &self.outage) {
             failure.message = format!("{} ({outage})", failure.message);
@@ -190,6 +212,12 @@ impl Report {
         }
         self.failures.iter().for_each(|failure| failure.print(self.format));
         self.print_counts();
+        if self.has_rescue_lane && self.duplicates > 0 {
+            let events = output::events(self.duplicates);
+            let message =
+                format!("this run did not add {events} that the cluster had accepted before");
+            output::warn(&message, RESCUE_ANEW);
+        }
         match self.failures.last() {
             _ if self.unknown > 0 => Exit::Unknown,
             Some(failure) => failure.exit,
@@ -198,8 +226,12 @@ impl Report {
     }
 
     fn print_counts(&self) {
-        let Report { acked, refused, unknown, skipped, left_out, .. } = *self;
-        let counts = format!("{acked} acked, {refused} refused, {unknown} unknown");
+        let Report { acked, refused, unknown, duplicates, skipped, left_out, .. } = *self;
+        let new = acked - duplicates;
+        let mut counts = format!("{acked} acked, {refused} refused, {unknown} unknown");
+        if self.is_rescue {
+            counts = format!("{counts}; {new} new, {duplicates} published before");
+        }
         match self.format {
             Format::Table if skipped > 0 => {
                 output::say(format_args!("{counts}; {skipped} skipped as published before"));
@@ -207,7 +239,7 @@ impl Report {
             Format::Table if left_out > 0 => {
                 output::say(format_args!("{counts}; {left_out} left out to keep newer values"));
             }
-            Format::Table if self.answered() == 1 && !self.quiet => {}
+            Format::Table if self.answered() == 1 && !self.quiet && !self.is_rescue => {}
             Format::Table => output::say(counts),
             _ => {
                 let reliability = if self.best_effort { "best_effort" } else { "persistent" };
@@ -217,6 +249,10 @@ impl Report {
                     "unknown": unknown,
                     "reliability": reliability,
                 });
+                if self.is_rescue {
+                    line["new"] = new.into();
+                    line["published_before"] = duplicates.into();
+                }
                 if skipped > 0 {
                     line["skipped"] = skipped.into();
                 }

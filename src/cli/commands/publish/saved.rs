@@ -64,10 +64,9 @@ impl Saved {
         Saved { input, held, rescue, next: 1 }
     }
 
-    /// The name of the rescue's lane. The same events can be given to several proxies, one after another.
-    pub fn lane(&self, flags: &Publish) -> Option<Name> {
-        let proxy = flags.only_proxy.as_ref().map_or("", Name::as_str);
-        let hash = xxh3_64(format!("{}/{proxy}", self.rescue?).as_bytes());
+    /// The name of the rescue's lane. The same events are another rescue for each [`recipient`].
+    pub fn lane(&self, recipient: &str) -> Option<Name> {
+        let hash = xxh3_64(format!("{}/{recipient}", self.rescue?).as_bytes());
         Name::new(format!("rescue-{hash:016x}")).ok()
     }
 
@@ -110,6 +109,17 @@ impl Saved {
         }
         Ok((!run.is_empty()).then(|| report.expect(run)))
     }
+}
+
+/// Identifies the proxy of `--only-proxy`; empty without one. A proxy that was created again or has made a
+/// seek has another id, and may no longer have what an earlier run gave it.
+pub async fn recipient(common: &Common, flags: &Publish) -> Result<String, Failure> {
+    let Some(name) = &flags.only_proxy else { return Ok(String::new()) };
+    let admin = connect::admin(common)?;
+    let channel = admin.channel(&flags.channel).await?.value;
+    // An unknown proxy is refused when the lane is restricted to it.
+    let id = channel.proxies.iter().find(|proxy| proxy.name == *name).map_or(0, |proxy| proxy.id.0);
+    Ok(format!("{name}/{id}"))
 }
 
 /// Keeps a lane from expiring, by a setting that concerns only the lanes of pull suppliers.
