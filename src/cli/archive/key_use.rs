@@ -22,8 +22,9 @@ pub struct KeyUse {
     pub in_key_file: bool,
 }
 
-/// Refuses to mix clear and encrypted objects in a folder, to write in clear beside an encrypted folder, and to
-/// begin a bucket in clear unasked. `own` is what `folder` holds, and `clusters` are all folders of the archive.
+/// Refuses to mix clear and encrypted objects in a folder, to begin a folder beside encrypted ones without any of
+/// their keys, and to begin a bucket in clear unasked. `own` is what `folder` holds, and `clusters` are all
+/// folders of the archive.
 pub(super) async fn check_writer(
     folder: &Folder,
     own: &Inventory,
@@ -32,19 +33,27 @@ pub(super) async fn check_writer(
 ) -> Result<(), Failure> {
     let store = &folder.store;
     refuse_mixing(folder, own)?;
-    if store.keys.writing().is_some() || !own.bases.is_empty() {
+    if !own.bases.is_empty() {
         return Ok(());
     }
     let mut is_new = own.bytes() == 0;
+    let mut used: BTreeSet<KeyId> = BTreeSet::new();
     for other in clusters.iter().filter(|other| **other != folder.cluster) {
         let mut listed = Inventory::default();
         for kind in [BASES, FILES] {
             listed.list(&store.folder(*other), kind, "").await?;
         }
-        if let Some(key) = listed.keys().next() {
-            return Err(store.keys.lack(&store.url, key));
-        }
+        used.extend(listed.keys());
         is_new &= listed.bytes() == 0;
+    }
+    if let Some(key) = used.first().filter(|_| !store.keys.ids().any(|id| used.contains(&id))) {
+        return Err(store.keys.lack(&store.url, *key).hint(
+            "give the --key-file of the earlier folders, or a file that has a new key before \
+             theirs; if their key is lost, give the archiver a new URL",
+        ));
+    }
+    if store.keys.writing().is_some() {
+        return Ok(());
     }
     if is_new && !allows_clear && matches!(store.url, Url::Bucket { .. }) && !s3::is_on_loopback() {
         let message = format!("{} would get all events and secrets in clear", store.url);

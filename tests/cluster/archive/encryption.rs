@@ -165,6 +165,7 @@ async fn a_wrong_or_missing_key_is_named_and_clear_and_encrypted_objects_never_m
     for cluster in [&cluster, &next] {
         is_refused(cluster, &format!("archive run {url} --no-encryption"), &missing).await;
     }
+    is_refused(&next, &format!("archive run {url} --key-file {other} --once"), &wrong).await;
     assert_eq!(stored(), before);
 
     // Anybody who can write to the store can make an object in clear.
@@ -172,6 +173,20 @@ async fn a_wrong_or_missing_key_is_named_and_clear_and_encrypted_objects_never_m
     let is_base = |path: &&PathBuf| path.parent().unwrap().ends_with("bases");
     fs::copy(before[1].iter().find(is_base).unwrap(), base).unwrap();
     is_refused(&cluster, &format!("{restore} {}", keyed(&url)), "is not encrypted").await;
+}
+
+#[tokio::test]
+async fn a_new_folder_takes_a_new_key_that_stands_before_the_old_one() {
+    let [cluster, next] = clusters([1, 1]).await;
+    let url = url(&cluster);
+    let (place, path) = (keyed(&url), key_file(&url));
+    keygen(&cluster, &path).await;
+    run(&cluster, &format!("archive run {place} --once")).await;
+    let new_path = format!("{path}.new");
+    keygen(&cluster, &new_path).await;
+    let joined = [&new_path, &path].map(|path| fs::read_to_string(path).unwrap()).concat();
+    fs::write(&new_path, joined).unwrap();
+    run(&next, &format!("archive run {url} --key-file {new_path} --once")).await;
 }
 
 #[tokio::test]
