@@ -1,7 +1,8 @@
 //! Reads the archive after a restored moment, so that the erasures since then are not undone.
 
-use futures::TryStreamExt;
+use futures::StreamExt;
 
+use super::encryption::WRONG_KEY;
 use super::object::{Object, Piece};
 use super::progress::Progress;
 use super::reader::Reader;
@@ -60,18 +61,20 @@ impl Reader {
                 continue;
             };
             let wanted = seen + 1..=end.min(piece.last);
-            self.read_pieces(&pieces, &mut |log| {
+            let mut note = |log: &ArchivedLog| {
                 let entries = log.entries.iter().filter(|entry| wanted.contains(&entry.id.index));
                 entries.for_each(|entry| found.note_entry(None, entry));
                 true
-            })
-            .await?;
+            };
+            if !self.read_pieces(&pieces, &mut note).await? {
+                found.note_unread(seen + 1, *wanted.end());
+            }
             seen = *wanted.end();
         }
         Ok(found)
     }
 
-    /// Passes these pieces to `take` while it returns true, and returns whether it has taken all.
+    /// Passes these pieces to `take` while it returns true and the keys open them, and returns whether it has taken all.
     async fn read_pieces(
         &self,
         pieces: &[Piece],
@@ -79,7 +82,11 @@ impl Reader {
     ) -> Result<bool, Fault> {
         let mut progress = Progress::new(self.bytes_of(pieces));
         let mut fetched = self.folder.get_all(pieces.iter().copied().map(Object::Log).collect());
-        while let Some((object, bytes)) = fetched.try_next().await? {
+        while let Some(read) = fetched.next().await {
+            let (object, bytes) = match read {
+                Err(Fault::Failed(failure)) if failure.code == WRONG_KEY => return Ok(false),
+                read => read?,
+            };
             if !take(&self.folder.log_of(&object, &bytes).await?) {
                 return Ok(false);
             }
@@ -108,8 +115,8 @@ pub fn lines(report: &ErasureReport) -> Vec<String> {
     });
     let unread = report.unread.iter().map(|(first, last)| {
         format!(
-            "unread    the later log entries {first} to {last} are missing, damaged or cannot be \
-             replayed; repeat the erasures of that time"
+            "unread    the later log entries {first} to {last} are missing or damaged, need \
+             another key, or cannot be replayed; repeat the erasures of that time"
         )
     });
     erased.chain(schedules).chain(unseen).chain(unread).collect()

@@ -51,7 +51,11 @@ pub struct Inventory {
     /// The objects that were found missing or wrong, and are left out above.
     pub damaged: BTreeMap<Object, String>,
     /// Why each of the bases that the key file does not open is left out above.
-    pub locked: Vec<String>,
+    pub locked: BTreeMap<Object, String>,
+    /// The size of each piece that is left out above, because the key file does not open that part of the log.
+    pub locked_log: BTreeMap<Piece, u64>,
+    /// Why, for each such part.
+    pub log_locks: Vec<String>,
     pub foreign: Vec<String>,
 }
 
@@ -197,12 +201,20 @@ impl Inventory {
                 }
                 Err(Fault::Damaged(..)) => {}
                 // The loss of an old key must not cost the bases of a newer one.
-                Err(Fault::Failed(failure)) if failure.code == WRONG_KEY => locked.push(failure),
+                Err(Fault::Failed(failure)) if failure.code == WRONG_KEY => {
+                    locked.push((object.clone(), failure))
+                }
                 Err(Fault::Failed(failure)) => return Err(failure),
             }
         }
-        self.locked = locked.iter().map(|failure| failure.message.clone()).collect();
-        locked.pop().filter(|_| self.bases.is_empty()).map_or(Ok(()), Err)
+        self.locked =
+            locked.iter().map(|(base, why)| (base.clone(), why.message.clone())).collect();
+        locked.pop().filter(|_| self.bases.is_empty()).map_or(Ok(()), |(_, why)| Err(why))
+    }
+
+    /// Whether this entry is in a part of the log that the key file does not open.
+    pub fn is_locked(&self, index: u64) -> bool {
+        self.locked_log.keys().any(|piece| (piece.first..=piece.last).contains(&index))
     }
 
     /// Whether a file is there with its whole length.
@@ -229,7 +241,8 @@ impl Inventory {
     }
 
     pub fn bytes(&self) -> u64 {
-        self.records.values().chain(self.files.values()).chain(self.log.values()).sum()
+        let log = self.log.values().chain(self.locked_log.values());
+        self.records.values().chain(self.files.values()).chain(log).sum()
     }
 
     pub fn whole_bases(&self) -> impl DoubleEndedIterator<Item = &Base> {
@@ -244,7 +257,7 @@ impl Inventory {
             _ => None,
         };
         let others = self.records.keys().chain(self.damaged.keys()).filter_map(of_object);
-        self.log.keys().map(|piece| piece.last).chain(others).max()
+        self.log.keys().chain(self.locked_log.keys()).map(|piece| piece.last).chain(others).max()
     }
 
     /// Consecutive pieces that lead from the state at `index` as far as possible, or at least to `until`.

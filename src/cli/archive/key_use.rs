@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::encryption::{self, WRONG_KEY};
 use super::inventory::Inventory;
-use super::object::{BASES, FILES, KeyId, Object};
-use super::reader::Reader;
+use super::object::{BASES, FILES, KeyId, Object, Piece};
+use super::reader::{Reader, Until};
 use super::s3;
 use super::store::{Fault, Folder};
 use super::url::Url;
@@ -94,7 +94,9 @@ impl Reader {
         let mut used = BTreeSet::from_iter(self.inventory.keys());
         // The log that follows a base can have been stored before that base, with an earlier key.
         let after = |index| self.inventory.pieces_after(index, index + 1);
-        for piece in self.periods.iter().flat_map(|period| after(period.first_index)) {
+        let locked = self.inventory.locked_log.keys().next_back().copied();
+        for piece in self.periods.iter().flat_map(|period| after(period.first_index)).chain(locked)
+        {
             match self.folder.fetch(&Object::Log(piece)).await {
                 Ok(bytes) => used.extend(encryption::key_of(&bytes)),
                 Err(Fault::Damaged(..)) => {}
@@ -113,11 +115,81 @@ impl Reader {
         Ok(listed.chain(lacking).map(row).collect())
     }
 
-    /// Fails if the key file does not open every base.
-    pub fn require_keys(&self) -> Result<(), Failure> {
-        let Some(why) = self.inventory.locked.last() else { return Ok(()) };
+    /// Names the bases and the parts of the log that the key file does not open.
+    pub(super) fn locks(&self) -> Vec<String> {
+        self.inventory.locked.values().chain(&self.inventory.log_locks).cloned().collect()
+    }
+
+    /// Fails if there are any.
+    pub(super) fn require_keys(&self) -> Result<(), Failure> {
+        self.require_newest_key()?;
+        let Some(why) = self.locks().pop() else { return Ok(()) };
         Err(Failure::usage(why).code(WRONG_KEY).hint(
             "add the missing key to the key file; the moments after the bases that it opens can be restored",
         ))
+    }
+
+    /// Fails if the newest moment needs a key that the key file lacks.
+    pub(super) fn require_newest_key(&self) -> Result<(), Failure> {
+        match self.inventory.newest_index() {
+            Some(index) if self.needs_missing_key(index) => Err(self.refusal(Until::Newest)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether only objects that the key file does not open lead to `index`.
+    pub(super) fn needs_missing_key(&self, index: u64) -> bool {
+        let inventory = &self.inventory;
+        let leads_there = |record: &Object| match record {
+            Object::Base(id) => (id.index..=inventory.reach(id.index)).contains(&index),
+            _ => false,
+        };
+        (inventory.is_locked(index) || inventory.locked.keys().any(leads_there))
+            && self.route(index).is_none()
+    }
+
+    /// Ends each period before the log at its end that the key file does not open. `false` if there is none.
+    pub(super) async fn leave_out_locked_log(&mut self) -> Result<bool, Failure> {
+        let with_loss = self.accepts_loss.then(|| self.inventory_with_loss());
+        let inventory = with_loss.as_ref().unwrap_or(&self.inventory);
+        let mut locked: Vec<Piece> = Vec::new();
+        let mut locks: Vec<String> = Vec::new();
+        for (base, last) in inventory.periods() {
+            let pieces = inventory.pieces_after(base.id.index, last);
+            let Some(end) = pieces.last() else { continue };
+            let Some(mut why) = self.why_locked(*end).await? else { continue };
+            // The names of the log tell no key. So this is a binary search for the change of the key, which
+            // follows the last base that opens.
+            let opened = inventory.whole_bases().rfind(|base| base.id.index < last);
+            let after = opened.map_or(0, |base| base.id.index);
+            let mut low = pieces.partition_point(|piece| piece.last <= after);
+            let mut high = pieces.len() - 1;
+            while low < high {
+                let middle = low + (high - low) / 2;
+                if let Some(earlier) = self.why_locked(pieces[middle]).await? {
+                    high = middle;
+                    why = earlier;
+                } else {
+                    low = middle + 1;
+                }
+            }
+            locked.extend_from_slice(&pieces[high..]);
+            locks.push(why);
+        }
+        for piece in &locked {
+            let size = self.inventory.log.remove(piece).unwrap_or_default();
+            self.inventory.locked_log.insert(*piece, size);
+        }
+        self.inventory.log_locks.extend(locks);
+        Ok(!locked.is_empty())
+    }
+
+    /// `None` unless the key file lacks the key of this piece.
+    async fn why_locked(&self, piece: Piece) -> Result<Option<String>, Failure> {
+        match self.folder.get_log(piece).await {
+            Err(Fault::Failed(failure)) if failure.code == WRONG_KEY => Ok(Some(failure.message)),
+            Err(Fault::Failed(failure)) => Err(failure),
+            Ok(_) | Err(Fault::Damaged(..)) => Ok(None),
+        }
     }
 }

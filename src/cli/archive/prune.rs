@@ -49,6 +49,7 @@ impl Reader {
     pub async fn prune(&self, keep_ms: u64, is_dry_run: bool) -> Result<Pruned, Failure> {
         refuse_foreign(self.url(), &self.folder.store.top().await?.foreign)?;
         refuse_foreign(self.url(), &self.inventory.foreign)?;
+        self.require_newest_key()?;
         // A cluster's clock that has jumped ahead must not make everything old.
         let newest_ms =
             self.periods.last().map_or(0, |period| period.until_ms).min(super::now().0 / 1000);

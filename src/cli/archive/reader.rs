@@ -3,7 +3,7 @@
 use futures::TryStreamExt;
 use serde::Serialize;
 
-use super::encryption::Keys;
+use super::encryption::{Keys, WRONG_KEY};
 use super::inventory::{Base, Inventory};
 use super::object::{Object, Piece};
 use super::progress::Progress;
@@ -98,7 +98,11 @@ impl Reader {
                 Err(Fault::Damaged(object, why)) => {
                     self.inventory.exclude(&self.folder, object, why).await?
                 }
-                Err(Fault::Failed(failure)) => return Err(failure),
+                Err(Fault::Failed(failure)) => {
+                    if failure.code != WRONG_KEY || !self.leave_out_locked_log().await? {
+                        return Err(failure);
+                    }
+                }
             }
         };
         self.calendar = spans.last().map(|(.., end)| end.calendar()).unwrap_or_default();
@@ -207,6 +211,7 @@ impl Reader {
         let (earlier, later) = self.periods.split_at(self.periods.partition_point(is_before));
         let mut causes = self.defects();
         let hole = earlier.last().and_then(|period| self.inventory.hole_after(period.last_index));
+        let hole = hole.filter(|hole| !self.inventory.is_locked(*hole.start()));
         causes.extend(hole.map(|hole| self.missing_log(*hole.start(), *hole.end())));
         if causes.is_empty() {
             causes.push(match (earlier.last(), later.first()) {
@@ -254,6 +259,15 @@ impl Reader {
                     .into(),
             );
         }
+        let wanted = match until {
+            Until::Newest => self.inventory.newest_index(),
+            Until::Index(index) => Some(index),
+            Until::Date(_) => earlier.last().map(|period| period.last_index.saturating_add(1)),
+        };
+        if wanted.is_some_and(|index| self.needs_missing_key(index)) {
+            hints.insert(0, "add that key to the key file, which may list several".into());
+            return Failure::usage(message).code(WRONG_KEY).hint(hints.join("\n"));
+        }
         failure(message, hints.join("\n"))
     }
 
@@ -271,8 +285,13 @@ impl Reader {
         )
     }
 
-    /// The objects that are known to be damaged, and the files that bases lack.
+    /// What the key file does not open, and the damage.
     pub fn defects(&self) -> Vec<String> {
+        [self.locks(), self.damage()].concat()
+    }
+
+    /// The objects that are known to be damaged, and the files that bases lack.
+    pub(super) fn damage(&self) -> Vec<String> {
         let lacking = self.inventory.bases.iter().filter_map(|base| {
             let (file, count) = base.lacks.as_ref()?;
             let state =
@@ -291,13 +310,7 @@ impl Reader {
                 )
             })
         });
-        self.inventory
-            .locked
-            .iter()
-            .chain(self.inventory.damaged.values())
-            .cloned()
-            .chain(lacking)
-            .collect()
+        self.inventory.damaged.values().cloned().chain(lacking).collect()
     }
 
     pub(super) fn missing_log(&self, first: u64, last: u64) -> String {

@@ -21,6 +21,8 @@ pub struct Verified {
     pub hashes_compared: u64,
     pub files_read: usize,
     pub problems: Vec<String>,
+    /// What was not checked, because the key file does not open it.
+    pub unchecked: Vec<String>,
     /// What a restore of the newest moment gives up, if it needs `--give-up-lost` and succeeds with that.
     pub would_lose: Option<Vec<LostEvents>>,
     /// What can be done about them.
@@ -29,8 +31,13 @@ pub struct Verified {
 
 impl Reader {
     /// Reads what a restore of the newest moment reads, or with `is_full` everything. Of the rest, it checks
-    /// that it is there.
+    /// that it is there. It needs the keys of what it reads.
     pub async fn verify(&mut self, is_full: bool) -> Result<Verified, Failure> {
+        if is_full {
+            self.require_keys()?;
+        } else if self.damaged_bases().next().is_none() {
+            self.require_newest_key()?;
+        }
         let mut read = BTreeSet::new();
         loop {
             let verified = self.verify_listed(is_full, &mut read).await?;
@@ -49,7 +56,8 @@ impl Reader {
             self.despite_damage(async |reader| reader.read_all(is_full, read).await).await?;
         let newest = self.inventory.newest_index();
         if newest.and_then(|index| self.inventory.route(index)).is_some() {
-            verified.problems = self.defects();
+            verified.unchecked = self.locks();
+            verified.problems = self.damage();
             verified.problems.extend(self.lost_log());
         } else {
             verified.would_lose = self.would_lose(read).await?;
@@ -135,7 +143,8 @@ impl Reader {
             let stored_after = pair[1].log_after.max(pair[0].id.index);
             let reached = self.inventory.reach(stored_after);
             let hole = self.inventory.hole_after(reached).filter(|_| reached < pair[1].id.index)?;
-            Some(self.missing_log(*hole.start(), *hole.end()))
+            let is_lost = !self.inventory.is_locked(*hole.start());
+            is_lost.then(|| self.missing_log(*hole.start(), *hole.end()))
         });
         lost.collect()
     }

@@ -199,7 +199,6 @@ fn removals_text(removals: &[Removal], around: u64) -> String {
 }
 
 async fn verify(common: &Common, mut reader: Reader, is_full: bool) -> Result<Exit, Failure> {
-    reader.require_keys()?;
     let mut verified = reader.verify(is_full).await?;
     if !verified.ok && verified.hint.is_empty() {
         verified.hint = reader.repair_hint();
@@ -229,6 +228,14 @@ async fn verify(common: &Common, mut reader: Reader, is_full: bool) -> Result<Ex
         );
         lines.join("\n")
     });
+    if let Some(why) = verified.unchecked.last() {
+        output::warn(
+            &format!(
+                "older moments were not checked, and this key file cannot restore them: {why}"
+            ),
+            "add that key to the key file if you need more than the listed periods",
+        );
+    }
     Ok(if verified.ok { Exit::Ok } else { Exit::CheckFailed })
 }
 

@@ -203,6 +203,8 @@ async fn a_new_key_gets_all_files_again_and_the_old_one_is_needed_until_they_are
     until_archived(&cluster, &place).await;
     archiver.stop().await;
 
+    let old_path = format!("{path}.old");
+    fs::copy(&path, &old_path).unwrap();
     let new_path = format!("{path}.new");
     let new = keygen(&cluster, &new_path).await;
     let joined = [&new_path, &path].map(|path| fs::read_to_string(path).unwrap()).concat();
@@ -226,10 +228,25 @@ async fn a_new_key_gets_all_files_again_and_the_old_one_is_needed_until_they_are
     let report = restore(&cluster, &format!("{place} {moment}")).await;
     assert_eq!(restored_orders(&report), earlier.events);
 
+    let only_old = format!("{url} --key-file {old_path}");
+    let last = show(&cluster, &only_old).await["periods"][0]["last_index"].as_u64().unwrap();
+    let report = restore(&cluster, &format!("{only_old} {moment}")).await;
+    assert_eq!(restored_orders(&report), earlier.events);
+    assert_eq!(report["later_erasures"]["unread"][0][0], last + 1, "{report}");
+    let newest = format!("restore --data-dir {}", new_dir(&cluster).display());
+    for command in [newest.as_str(), "archive verify", "archive prune --keep 1s"] {
+        let line = format!("{command} {only_old}");
+        is_refused(&cluster, &line, &format!("--until index:{last}")).await;
+    }
+
     let only_new = format!("{url} --key-file {new_path}");
     assert_eq!(show(&cluster, &only_new).await["keys"], keys(true, false));
     assert_eq!(restored_orders(&restore(&cluster, &only_new).await), first.events + 30);
-    is_refused(&cluster, &format!("archive verify {only_new}"), &old).await;
+    let verified = cluster.run(&words(&format!("archive verify {only_new}"))).await;
+    let said = both(&verified);
+    assert!(verified.status.success() && said.contains("the archive can be restored"), "{said}");
+    assert!(said.contains("older moments were not checked") && said.contains(&old), "{said}");
+    is_refused(&cluster, &format!("archive verify {only_new} --full"), &old).await;
     let line = format!("restore {only_new} {moment} --data-dir {}", new_dir(&cluster).display());
     let refused = cluster.run(&words(&line)).await;
     assert!(!refused.status.success() && both(&refused).contains(&old), "{}", both(&refused));
