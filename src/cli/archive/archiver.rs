@@ -14,7 +14,9 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use serde::Serialize;
+use tokio::signal::unix::SignalKind;
 use tokio::time::sleep;
+use tracing::info;
 
 pub(super) use self::log::read_log;
 use self::outage::Outage;
@@ -26,7 +28,7 @@ use super::url::Url;
 use crate::args::Common;
 use crate::support::connect;
 use crate::support::exit::Failure;
-use crate::support::interrupt::Shutdown;
+use crate::support::interrupt::{Interrupts, Shutdown};
 use crate::types::{ClusterId, NodeId};
 
 pub(super) const LOG_TARGET: &str = "aqueduct::archive";
@@ -76,11 +78,14 @@ pub async fn run(
             return Ok(None);
         }
         process.is_stopping.set(true);
-        tokio::select! {
-            () = sleep(STOP_GRACE) => {}
-            () = shutdown.repeated() => {}
-        }
-        Err(unfinished("its time ran out"))
+        // Programs such as `timeout` send SIGTERM twice, so only Ctrl-C cuts the last copy short.
+        let mut ctrl_c = Interrupts::of(&[SignalKind::interrupt()])?;
+        info!(target: LOG_TARGET, "told to stop; the rest of the log is stored first, unless SIGINT follows");
+        let cause = tokio::select! {
+            () = sleep(STOP_GRACE) => "its time ran out",
+            () = ctrl_c.any() => "Ctrl-C or SIGINT has cut the last copy short",
+        };
+        Err::<Option<Taken>, Failure>(unfinished(cause))
     };
     tokio::select! {
         ended = process.archive(&store) => ended,

@@ -45,6 +45,30 @@ async fn a_stopped_archiver_first_stores_its_base_and_all_that_is_acknowledged()
 }
 
 #[tokio::test]
+async fn a_second_sigterm_lets_the_last_copy_finish_and_a_second_ctrl_c_cuts_it_short() {
+    let cluster = cluster(1, &[]).await;
+    let node = &cluster.local.nodes[0];
+    let signal_twice = async |signal: Signal| {
+        let archiver = Archiver::start(&cluster, &url(&cluster));
+        archiver.until_logged("archiving").await;
+        until_archived(&cluster, &url(&cluster)).await;
+        node.signal(Signal::STOP).unwrap();
+        archiver.signal(signal);
+        archiver.until_logged("told to stop").await;
+        archiver.signal(signal);
+        archiver
+    };
+    let mut archiver = signal_twice(Signal::TERM).await;
+    node.signal(Signal::CONT).unwrap();
+    assert_eq!(archiver.exit_code().await, Some(0), "{}", archiver.log());
+
+    let mut archiver = signal_twice(Signal::INT).await;
+    assert_eq!(archiver.exit_code().await, Some(1), "{}", archiver.log());
+    assert!(archiver.log().contains("has cut the last copy short"), "{}", archiver.log());
+    node.signal(Signal::CONT).unwrap();
+}
+
+#[tokio::test]
 async fn a_stopped_archiver_fails_if_its_cluster_hangs_or_is_dead() {
     let cluster = cluster(1, &[]).await;
     let (url, node) = (url(&cluster), &cluster.local.nodes[0]);
