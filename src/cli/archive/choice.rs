@@ -43,14 +43,18 @@ impl Store {
                 let mut described = Vec::new();
                 for cluster in clusters {
                     let text = describe(self.folder(cluster)).await;
-                    let (until_ms, text) = text.unwrap_or_else(|failure| (0, failure.message));
+                    let (until_ms, text) = text.unwrap_or_else(|failure| (None, failure.message));
                     described.push((until_ms, format!("--cluster {cluster}  {text}")));
                 }
                 described.sort();
-                let mut lines = vec![
-                    "choose one; each restore makes a cluster with a new id, and the latest is last:"
-                        .to_string(),
-                ];
+                let order = if described.iter().all(|(until_ms, _)| until_ms.is_some()) {
+                    "the latest is last"
+                } else {
+                    "any that cannot be read to its end may be the latest"
+                };
+                let mut lines = vec![format!(
+                    "choose one; each restore makes a cluster with a new id, and {order}:"
+                )];
                 lines.extend(described.into_iter().map(|(_, text)| text));
                 Err(Failure::usage(message).hint(lines.join("\n")))
             }
@@ -58,21 +62,24 @@ impl Store {
     }
 }
 
-/// The newest date that a cluster's folder reaches, and what it holds, in words.
-async fn describe(folder: Folder) -> Result<(u64, String), Failure> {
+/// The newest date that a cluster's folder reaches, unless a missing key hides it, and what it holds, in words.
+async fn describe(folder: Folder) -> Result<(Option<u64>, String), Failure> {
     let mut reader = Reader::of(folder).await?;
     reader.set_accepts_loss(true).await?;
     let content = reader.despite_damage(async |reader| reader.content().await).await?;
     let (Some(first), Some(last)) = (reader.periods.first(), reader.periods.last()) else {
-        return Ok((0, "has no complete base, so nothing can be restored".into()));
+        return Ok((Some(0), "has no complete base, so nothing can be restored".into()));
     };
     let [from, until] = [first.from_ms, last.until_ms].map(output::time);
     let gaps = if reader.periods.len() > 1 { " with gaps" } else { "" };
-    let damage = if reader.defects().is_empty() { "" } else { "; objects are missing or damaged" };
+    let damage = if reader.damage().is_empty() { "" } else { "; objects are missing or damaged" };
     let index = last.last_index;
     let text =
         format!("from {from} until {until}{gaps}, last index {index}\n    {content}{damage}");
-    Ok((last.until_ms, text))
+    if reader.require_newest_key().is_err() {
+        return Ok((None, format!("{text}; its later moments need another key")));
+    }
+    Ok((Some(last.until_ms), text))
 }
 
 impl Reader {

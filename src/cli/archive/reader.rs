@@ -86,6 +86,11 @@ impl Reader {
         (self.inventory.whole_bases().count(), self.inventory.bytes())
     }
 
+    /// The number of bases that can be restored only with `--give-up-lost`.
+    pub fn damaged_base_count(&self) -> usize {
+        self.damaged_bases().count()
+    }
+
     pub(super) async fn set_accepts_loss(&mut self, accepts_loss: bool) -> Result<(), Failure> {
         self.accepts_loss = accepts_loss;
         self.find_periods().await

@@ -106,12 +106,18 @@ fn document(reader: &Reader) -> serde_json::Value {
 
 fn periods_text(reader: &Reader) -> String {
     let (bases, bytes) = reader.size();
+    let damaged = reader.damaged_base_count();
+    let bases =
+        if damaged == 0 { bases.to_string() } else { format!("{bases} whole, {damaged} damaged") };
     let head = format!(
         "archive {}   cluster {}   bases {bases}   size {}",
         escape(&reader.url().to_string()),
         reader.cluster(),
         output::bytes(bytes)
     );
+    if reader.periods.is_empty() && damaged > 0 {
+        return format!("{head}\n\nNo base is whole, so a restore needs --give-up-lost.");
+    }
     if reader.periods.is_empty() {
         return format!("{head}\n\nNothing can be restored, because no base is complete.");
     }

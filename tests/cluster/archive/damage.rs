@@ -121,7 +121,10 @@ async fn a_running_archiver_replaces_a_lost_file_and_a_damaged_one_once_it_is_de
     assert_eq!(fs::metadata(folder).unwrap().permissions().mode() & 0o077, 0);
 
     let harm = Harm::flip_a_bit(std::slice::from_ref(&segment));
-    fails(&cluster, &format!("archive verify {url}"), 1, "delete the damaged files").await;
+    for said in ["delete the damaged files", "0 whole, 1 damaged", "a restore needs --give-up-lost"]
+    {
+        fails(&cluster, &format!("archive verify {url}"), 1, said).await;
+    }
     std::mem::forget(harm);
     fs::remove_file(&segment).unwrap();
     archiver.until_logged("are gone from the store").await;

@@ -176,7 +176,7 @@ async fn a_wrong_or_missing_key_is_named_and_clear_and_encrypted_objects_never_m
 }
 
 #[tokio::test]
-async fn a_new_folder_takes_a_new_key_that_stands_before_the_old_one() {
+async fn a_new_folder_takes_a_new_key_that_stands_before_the_old_one_and_may_be_the_latest() {
     let [cluster, next] = clusters([1, 1]).await;
     let url = url(&cluster);
     let (place, path) = (keyed(&url), key_file(&url));
@@ -187,6 +187,14 @@ async fn a_new_folder_takes_a_new_key_that_stands_before_the_old_one() {
     let joined = [&new_path, &path].map(|path| fs::read_to_string(path).unwrap()).concat();
     fs::write(&new_path, joined).unwrap();
     run(&next, &format!("archive run {url} --key-file {new_path} --once")).await;
+
+    is_refused(
+        &cluster,
+        &format!("archive show {url} --key-file {new_path}"),
+        "the latest is last",
+    )
+    .await;
+    is_refused(&cluster, &format!("archive show {place}"), "may be the latest").await;
 }
 
 #[tokio::test]
