@@ -83,7 +83,7 @@ async fn pruning_fails_and_deletes_no_file_while_a_kept_base_is_damaged() {
     let mut bytes = fs::read(&newest).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&newest, bytes).unwrap();
-    let prune = format!("archive prune {url} --keep 1ms");
+    let prune = format!("archive prune {url} --keep 1s");
     fails(&cluster, &prune, 1, "a kept base cannot be read").await;
     assert_eq!(files(&folder.join("files")), all);
 
