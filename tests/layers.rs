@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// Bottom first. A module may use modules of lower layers only.
 const LAYERS: &[&[&str]] = &[
-    &["planted", "log", "room", "runtime", "text"],
+    &["planted", "log", "runtime", "text"],
     &["types"],
     &[
         "console",
@@ -14,6 +14,7 @@ const LAYERS: &[&[&str]] = &[
         "filter",
         "system",
         "leases",
+        "room",
         "metrics",
         "version",
         "event_times",
