@@ -4,6 +4,7 @@
 //! the log since are stored, and only then is it reported.
 
 mod bases;
+mod key_file;
 mod log;
 mod outage;
 mod reached;
@@ -11,6 +12,7 @@ mod report;
 mod start;
 
 use std::cell::{Cell, RefCell};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -42,7 +44,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 pub struct Settings {
     pub url: Url,
     pub uses_cloud_credentials: bool,
-    pub keys: Keys,
+    pub key_file: Option<PathBuf>,
     /// Whether a new bucket may go without a key.
     pub allows_clear: bool,
     pub keep_ms: Option<u64>,
@@ -67,8 +69,8 @@ pub async fn run(
     settings: &Settings,
     shutdown: &mut Shutdown,
 ) -> Result<Option<Taken>, Failure> {
-    let store = Store::create(&settings.url, settings.uses_cloud_credentials)?
-        .with_keys(settings.keys.clone());
+    let keys = Keys::read(settings.key_file.as_deref())?;
+    let store = Store::create(&settings.url, settings.uses_cloud_credentials)?.with_keys(keys);
     let store = if settings.is_once { store } else { store.impatient() };
     let process =
         Process { common, settings, has_written: Cell::new(false), is_stopping: Cell::new(false) };
@@ -88,7 +90,7 @@ pub async fn run(
         Err::<Option<Taken>, Failure>(unfinished(cause))
     };
     tokio::select! {
-        ended = process.archive(&store) => ended,
+        ended = process.archive(store) => ended,
         ended = out_of_time => ended,
     }
 }
@@ -110,14 +112,15 @@ struct Process<'a> {
 }
 
 impl Process<'_> {
-    async fn archive(&self, store: &Store) -> Result<Option<Taken>, Failure> {
+    async fn archive(&self, mut store: Store) -> Result<Option<Taken>, Failure> {
         loop {
-            let archiver = self.start(store).await?;
+            let archiver = self.start(&store).await?;
             tokio::select! {
                 is_finished = archiver.finish() => if is_finished? { return Ok(None) },
                 result = archiver.follow_log() => result?,
                 () = archiver.report(), if !self.settings.is_once => {}
                 () = archiver.watch_store() => {}
+                keys = archiver.new_keys() => store = store.with_keys(keys),
                 taken = archiver.take_bases() => return taken.map(Some),
             }
         }

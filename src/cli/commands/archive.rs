@@ -68,7 +68,7 @@ async fn archive(common: &Common, flags: &ArchiveRun) -> Result<(), Failure> {
     let settings = Settings {
         url: Url::parse(&flags.url)?,
         uses_cloud_credentials: flags.cloud_credentials,
-        keys: Keys::read(flags.key_file.as_deref())?,
+        key_file: flags.key_file.clone(),
         allows_clear: flags.no_encryption,
         keep_ms: flags.keep,
         base_every_ms: flags.base_every,

@@ -268,3 +268,27 @@ async fn a_new_key_gets_all_files_again_and_the_old_one_is_needed_until_they_are
     assert!(objects(&cluster, "files").iter().all(|file| file.extension().unwrap() == &new[..]));
     run(&cluster, &format!("archive verify {only_new} --full")).await;
 }
+
+#[tokio::test]
+async fn a_running_archiver_takes_a_new_key_once_the_file_has_it_beside_the_old_one() {
+    let cluster = cluster(1, &[]).await;
+    let (url, mut orders) = (url(&cluster), Orders::create(&cluster).await);
+    let (place, path) = (keyed(&url), key_file(&url));
+    let (new_path, old) = (format!("{path}.new"), keygen(&cluster, &path).await);
+    let new = keygen(&cluster, &new_path).await;
+    let [new_text, old_text] = [&new_path, &path].map(|path| fs::read_to_string(path).unwrap());
+    let mut archiver = Archiver::start(&cluster, &place);
+    until_archived(&cluster, &place).await;
+
+    fs::write(&path, &new_text).unwrap();
+    archiver.until_logged(&format!("the key {old}, and the key file has only {new}")).await;
+    fs::write(&path, new_text + &old_text).unwrap();
+    archiver.until_logged("the key file has changed").await;
+    let moment = orders.publish(&cluster, 10).await;
+    until_archived(&cluster, &place).await;
+    let only_new = format!("{url} --key-file {new_path}");
+    until_archived(&cluster, &only_new).await;
+    archiver.stop().await;
+    assert_eq!(restored_orders(&restore(&cluster, &only_new).await), moment.events);
+    run(&cluster, &format!("archive verify {place} --full")).await;
+}

@@ -83,7 +83,7 @@ impl Archiver<'_> {
         let Some(now) = &reached.until else { return false };
         let is_old = |base: &Base| {
             now.time.millis_since(base.taken.time) >= self.process.settings.base_every_ms
-                || base.key != self.process.settings.keys.writing()
+                || base.key != self.folder.store.keys.writing()
         };
         self.process.settings.is_once || reached.usable_base().is_none_or(is_old)
     }
