@@ -64,10 +64,10 @@ fn check_endpoint(variables: &BTreeMap<String, String>) -> Result<(), Failure> {
     match uri.as_ref().and_then(|uri| uri.scheme_str()) {
         Some("https") => Ok(()),
         Some("http") if allows_http => Ok(()),
-        Some("http") => {
-            Err(Failure::usage(format!("{name} is not encrypted, and an archive has all events"))
-                .hint("use https://, or set AWS_ALLOW_HTTP=true if that network is trusted"))
-        }
+        Some("http") => Err(Failure::usage(format!(
+            "{name} is not encrypted, so others on the way can read and change its requests"
+        ))
+        .hint("use https://, or set AWS_ALLOW_HTTP=true if that network is trusted")),
         _ => Err(Failure::usage(format!("{name} is not the address of a server"))
             .hint("write it as https://HOST or https://HOST:PORT, without keys")),
     }
