@@ -82,7 +82,8 @@ async fn archive_reports_each_row() {
     let report = bench("archive --spawn 1 --rounds 1 --scale 0.005").await.unwrap();
     let rows = report["rows"].as_array().unwrap();
     let names: Vec<_> = rows.iter().map(|row| row["name"].as_str().unwrap()).collect();
-    let expected = "lost_events lost_time pipeline second_base archiver_memory restore_memory";
+    let expected = "lost_events lost_time pipeline second_base archiver_memory restore_memory \
+        base_rate restore_rate base_peak restore_peak";
     assert_eq!(names.join(" "), expected);
     assert!(rows[2..].iter().all(|row| row["ratio"].as_f64().unwrap() > 0.0), "{report}");
 }

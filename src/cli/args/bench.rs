@@ -80,13 +80,13 @@ pub struct BenchArchive {
     /// Comparisons to run [default: all].
     #[arg(long, value_enum, ignore_case = true, value_name = "ROW,...", value_delimiter = ',')]
     pub rows: Vec<ArchiveRow>,
-    /// How often to measure `loss`, and each side of `pipeline`. The other rows run once.
+    /// How often to measure `loss`, and each side of `pipeline` and `encryption`. The other rows run once.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
     /// Multiply the numbers of events and their rate by this factor, from 0.0001 to 10.
     #[arg(long, default_value_t = 1.0, value_name = "FACTOR", value_parser = scale)]
     pub scale: f64,
-    /// Size of the history of `base` and `memory`. Each node, the archive and the restore keep a copy.
+    /// Size of the history of `base`, `memory` and `encryption`. Each node, the archive and the restore keep a copy.
     #[arg(long, default_value = "1GiB", value_name = "SIZE")]
     pub history: ByteSize,
     /// Size of the event bodies in that history, in bytes or with a unit (4KiB).
@@ -105,6 +105,8 @@ pub enum ArchiveRow {
     Base,
     /// Measure the peak memory of the archiver, and of a restore that replays half of the history.
     Memory,
+    /// Take a base of the history and restore it, with a key and without; compare rates and memory.
+    Encryption,
 }
 
 #[derive(Debug, Args)]

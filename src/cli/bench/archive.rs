@@ -53,6 +53,7 @@ pub async fn run(common: &Common, flags: &BenchArchive) -> Result<Exit, Failure>
             ArchiveRow::Pipeline => pipeline_rate(&plan).boxed_local(),
             ArchiveRow::Base => second_base(&plan, events, flags.size).boxed_local(),
             ArchiveRow::Memory => memory(&plan, events, flags.size).boxed_local(),
+            ArchiveRow::Encryption => encryption(&plan, events, flags.size).boxed_local(),
         };
         comparisons.await
     };
@@ -157,6 +158,45 @@ async fn memory(plan: &Plan<'_>, events: u64, size: usize) -> Result<Vec<Compari
     Ok(rows.into_iter().flatten().collect())
 }
 
+/// Each turn sends the history to a new archive, and restores it from there.
+async fn encryption(plan: &Plan<'_>, events: u64, size: usize) -> Result<Vec<Comparison>, Failure> {
+    let site = Site::start(plan).await?;
+    site.keep_history().await?;
+    site.publish(events, size).await?;
+    let key = site.dir.join("archive.key");
+    finish(this_program()?.args(["archive", "keygen"]).arg(&key)).await?;
+    // The first base also waits for the node's page files.
+    let (base, _) = finish(site.archiver()?.arg("--once")).await?;
+    let megabytes = number(&base["bytes"])? as f64 / 1e6;
+    let mut rates: [[Vec<f64>; 2]; 2] = Default::default();
+    let mut peaks = rates.clone();
+    for side in plan.turns() {
+        std::fs::remove_dir_all(&site.url)?;
+        let (mut archiver, mut restore) = (site.archiver()?, site.restoring()?);
+        for (at, command) in [archiver.arg("--once"), &mut restore].into_iter().enumerate() {
+            if side == 1 {
+                command.arg("--key-file").arg(&key);
+            }
+            let began = Instant::now();
+            let (result, peak) = finish(command).await?;
+            rates[at][side].push(megabytes / began.elapsed().as_secs_f64());
+            peaks[at][side].extend(peak);
+            if at == 1 {
+                expect("restored", restored_events(&result)?, events)?;
+            }
+        }
+        std::fs::remove_dir_all(site.dir.join("restored"))?;
+    }
+    let labels = ["clear", "encrypted"];
+    let rates = ["base_rate", "restore_rate"].into_iter().zip(rates);
+    let rates =
+        rates.map(|(name, sides)| Comparison::new((name, "MB/s", "at least 0.9"), labels, sides));
+    let peaks = ["base_peak", "restore_peak"].into_iter().zip(peaks);
+    let peaks = peaks.filter(|(_, sides)| sides.iter().all(|side| !side.is_empty()));
+    let peaks = peaks.map(|(name, sides)| Comparison::new((name, "MB", "about 1"), labels, sides));
+    Ok(rates.chain(peaks).collect())
+}
+
 /// A new cluster, and the place of its archive.
 struct Site {
     bench: BenchCluster,
@@ -230,12 +270,20 @@ impl Site {
 
     /// Restores the newest moment. Returns the number of its events, and the peak of memory.
     async fn restore(&self) -> Result<(u64, Option<f64>), Failure> {
+        let (report, peak) = finish(&mut self.restoring()?).await?;
+        Ok((restored_events(&report)?, peak))
+    }
+
+    fn restoring(&self) -> Result<Command, Failure> {
         let mut command = this_program()?;
         command.args(["restore", &self.url, "--keep-history", "--data-dir"]);
-        let (report, peak) = finish(command.arg(self.dir.join("restored"))).await?;
-        let next = number(&report["next_sequences"][Name::default_channel().as_str()])?;
-        Ok((next.saturating_sub(1), peak))
+        command.arg(self.dir.join("restored"));
+        Ok(command)
     }
+}
+
+fn restored_events(report: &Value) -> anyhow::Result<u64> {
+    Ok(number(&report["next_sequences"][Name::default_channel().as_str()])?.saturating_sub(1))
 }
 
 /// A command of this program that prints JSON, logs only warnings, and ends with the benchmark.
