@@ -21,7 +21,7 @@ const LAYERS: &[&[&str]] = &[
         "trace_context",
     ],
     &["machine", "dispatch", "intake", "wire", "transport", "storage", "event_content"],
-    &["clock", "keys", "http_client"],
+    &["clock", "keys", "erasure", "listing", "http_client"],
     &["consensus", "client", "access", "tls", "cron", "machine_pair"],
     &["pager", "offline"],
     &["hosts", "delivery", "handover", "qos_warnings", "reports"],

@@ -93,6 +93,27 @@ impl Name {
         Name(format!("{}{}", self.0, limits::DEAD_LETTER_SUFFIX))
     }
 
+    /// The channel whose dead letters this one has, or else this name.
+    #[doc(hidden)]
+    pub fn without_dead_letter(&self) -> Name {
+        Name(self.0.strip_suffix(limits::DEAD_LETTER_SUFFIX).unwrap_or(&self.0).into())
+    }
+
+    /// The lane for the part of a rescue that begins at the sequence `first`.
+    #[doc(hidden)]
+    pub fn rescue_lane(rescue: u64, first: u64) -> Name {
+        Name(format!("rescue-{rescue:016x}-{first}"))
+    }
+
+    /// Whether it has the form of a [`Name::rescue_lane`].
+    #[doc(hidden)]
+    pub fn is_rescue_lane(&self) -> bool {
+        let parts = self.0.strip_prefix("rescue-").and_then(|rest| rest.split_once('-'));
+        parts.is_some_and(|(rescue, _)| {
+            rescue.len() == 16 && u64::from_str_radix(rescue, 16).is_ok()
+        })
+    }
+
     /// Wraps a name derived from valid names, without validation. It may exceed the length limit.
     #[doc(hidden)]
     pub fn made(text: String) -> Name {

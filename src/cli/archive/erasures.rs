@@ -108,8 +108,8 @@ pub fn lines(report: &ErasureReport) -> Vec<String> {
     });
     let unseen = report.unseen.iter().map(|(channel, count)| {
         format!(
-            "unseen    up to {} of {channel} had left the cluster before a later erasure there; \
-             repeat that erasure",
+            "unseen    up to {} of {channel} had left the cluster before a later erasure there, and \
+             cannot be judged; repeat that erasure",
             output::events(*count)
         )
     });

@@ -10,6 +10,7 @@ use super::subject::Subject;
 use super::syntax::{Expr, Kind, Place, Reference, Segment};
 use super::value::{Scalar, Value, shorten};
 use super::{Filter, hints};
+use crate::types::{FilterError, FilterErrors, Seq, limits};
 
 /// The values that a [`Mismatch`] lists.
 const VALUES_MAX: usize = 8;
@@ -34,6 +35,14 @@ impl EvalError {
     /// `functionEvaluation`, `missingFunction` or `generic`.
     pub fn kind(&self) -> &'static str {
         self.kind
+    }
+
+    /// Counts it as the latest of `errors`, for the event `seq`.
+    pub fn count_in(&self, errors: &mut FilterErrors, seq: Seq) {
+        let mut message = self.to_string();
+        message.truncate(message.floor_char_boundary(limits::REASON_BYTES_MAX));
+        errors.count += 1;
+        errors.latest = Some(FilterError { seq, kind: self.kind.into(), message });
     }
 
     /// Whether the result is unknown, because a value is missing. The test kit calls that an error.

@@ -68,6 +68,7 @@ mod channel;
 mod command;
 mod cron;
 mod defaults;
+mod erasures;
 mod federation;
 mod forecast;
 mod given_values;
@@ -126,6 +127,7 @@ pub use command::{
 };
 pub use cron::unknown_schedule;
 pub use cron::{Firing, Overdue, Schedule, ScheduleDefinition, ScheduleExtras};
+pub use erasures::ErasureNote;
 pub use federation::bridge::Bridge;
 pub use federation::bridge::is_of_bridge;
 pub use federation::has_passed;

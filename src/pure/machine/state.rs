@@ -60,6 +60,8 @@ pub struct Machine {
     pub(super) archives: super::archives::Archives,
     /// By URL, for those of `archives` that have any.
     pub(super) archive_troubles: BTreeMap<String, super::ArchiveTroubles>,
+    /// The checksum of the erasures, by the name of the channel.
+    pub(super) erasures: BTreeMap<Name, u32>,
     /// The lanes whose events go to one proxy only. It may have lanes that have ended.
     pub(super) restricted_lanes: BTreeMap<LaneId, Name>,
     /// Whether the cluster was restored or recovered, and waits for its release.
@@ -122,6 +124,7 @@ impl Machine {
             cancelled_jobs: BTreeMap::new(),
             archives: BTreeMap::new(),
             archive_troubles: BTreeMap::new(),
+            erasures: BTreeMap::new(),
             restricted_lanes: BTreeMap::new(),
             is_held: false,
             level: ProtocolLevel::V12,
@@ -381,6 +384,7 @@ impl Machine {
             .chain(self.stack_trace_terms())
             .chain(self.cancelled_job_terms())
             .chain(self.archive_terms())
+            .chain(self.erasure_terms())
             .chain(self.hold_term())
             .chain(self.restricted_lane_terms())
             .chain(self.time_offset_terms())

@@ -81,6 +81,7 @@ pub(super) enum HashKind {
     RestrictedLane = 107,
     Erased = 108,
     ArchiveTroubles = 109,
+    Erasures = 110,
     Unclaimed = 115,
     PassedOver = 116,
     SpentJobs = 120,

@@ -129,35 +129,125 @@ async fn erased_events_leave_the_sealed_pages_and_the_segments_of_a_base() {
 }
 
 #[tokio::test]
-async fn events_that_an_erasure_has_not_seen_are_restored_and_counted() {
-    let cluster = cluster(1, &[]).await;
-    let (url, _archiver) = archive(&cluster).await;
+async fn events_that_had_left_the_cluster_before_their_erasure_stay_erased() {
+    let mut cluster = cluster(1, &[]).await;
+    let (url, mut archiver) = archive(&cluster).await;
     let setup = [
         "channel create remade",
+        "pub remade SECRET --key ann",
         "pub remade x --key bob",
+        "channel create failed",
+        "proxy create failed inspectors",
         "channel create short --qos history_events=2",
+        "channel create short.results --qos keep_last=true --qos history_events=0",
         "proxy create short workers",
+        "proxy create short forwarding --qos dead_letter_channel=failed",
         "pub short SECRET --key ann --count 2",
+        "pub short SECRET --key cy --type private",
+        "pub short x --key cy",
         "jobs give-up short workers 1",
+        "jobs give-up short forwarding 2",
+        "pub failed x --key ann",
     ];
     run_all(&cluster, &setup).await;
+    let result = |key: &str, data: &str| json!({"type": "aqueduct.result", "subject": key, "partitionkey": key, "data": data});
+    publish(&cluster, "short.results", [result("ann", SECRET), result("bob", "x")]).await;
+    until(&cluster, "channel show failed", json!({"last_seq": 2})).await;
     let moment = log_index(&cluster).await;
+    publish(&cluster, "short.results", [result("ann", "newer"), result("bob", "newer")]).await;
     let later = [
         "channel rm remade --yes",
         "channel create remade",
-        "pub remade x --key ann",
         "events erase remade --key ann --yes",
         "pub short x --key bob --count 5",
         "proxy purge short workers --yes",
+        "proxy purge short forwarding --yes",
+        "channel rm failed --yes",
         "events erase short --key ann --yes",
+        "events erase short --filter type='private' --yes",
+    ];
+    run_all(&cluster, &later).await;
+    until_archived(&cluster, &url).await;
+    archiver.stop().await;
+
+    let report = restore(&cluster, &format!("{url} --until index:{moment}")).await;
+    let erased = json!({"remade": 1, "short": 3, "short.dead": 1, "short.results": 1, "failed": 1});
+    assert_eq!(report["later_erasures"]["erased"], erased);
+    assert_eq!(report["later_erasures"]["unseen"], json!({}));
+    assert!(!has_secret(&report));
+    start_on(&mut cluster, &report).await;
+    for (channel, seqs) in [("remade", [2]), ("short", [4]), ("short.results", [2])] {
+        assert_eq!(left(&cluster, channel).await, seqs, "{channel}");
+    }
+    assert_eq!(left(&cluster, "failed").await.len(), 1);
+    cluster.audit().await;
+}
+
+#[tokio::test]
+async fn an_erasure_reaches_the_copies_in_a_removed_channel_and_never_the_original_of_a_copy() {
+    let cluster = cluster(1, &[]).await;
+    let (url, _archiver) = archive(&cluster).await;
+    for (source, target) in [("kept", "erased"), ("source", "removed")] {
+        let setup = [
+            format!("channel create {target}"),
+            format!("proxy create {target} inspectors"),
+            format!("channel create {source} --qos history_events=0"),
+            format!("proxy create {source} forwarding --qos dead_letter_channel={target}"),
+        ];
+        run_all(&cluster, &setup.each_ref().map(String::as_str)).await;
+    }
+    let setup = [
+        "proxy create kept workers",
+        "pub kept x --key ann",
+        "jobs give-up kept forwarding 1",
+        "pub source x --key ann",
+        "jobs give-up source forwarding 1",
+    ];
+    run_all(&cluster, &setup).await;
+    until(&cluster, "channel show removed", json!({"last_seq": 1})).await;
+    let moment = log_index(&cluster).await;
+    let later = [
+        "proxy purge kept workers --yes",
+        "events erase erased --key ann --yes",
+        "events erase kept --key nobody --yes",
+        "channel rm removed --yes",
+        "events erase source --key ann --yes",
     ];
     run_all(&cluster, &later).await;
     until_archived(&cluster, &url).await;
 
     let report = restore(&cluster, &format!("{url} --until index:{moment}")).await;
-    // The dead letter shows which event it was made of.
-    assert_eq!(report["later_erasures"]["erased"], json!({"short": 1, "short.dead": 1}));
-    assert_eq!(report["later_erasures"]["unseen"], json!({"remade": 1, "short": 1}));
+    assert_eq!(report["later_erasures"]["erased"], json!({"erased": 1, "removed": 1}));
+}
+
+#[tokio::test]
+async fn a_filter_is_not_applied_if_it_is_mistyped_or_was_for_a_later_channel_of_the_name() {
+    let cluster = cluster(1, &[]).await;
+    let (url, _archiver) = archive(&cluster).await;
+    let setup = [
+        "channel create remade",
+        "pub remade x --key bob",
+        "channel create emptied --qos history_events=0",
+        "proxy create emptied workers",
+        "pub emptied x --field region=eu",
+    ];
+    run_all(&cluster, &setup).await;
+    let moment = log_index(&cluster).await;
+    run(&cluster, "proxy purge emptied workers --yes").await;
+    let mistyped = ["events", "erase", "emptied", "--filter", "NOT EXISTS regoin", "--yes"];
+    assert!(cluster.run(&mistyped).await.status.success());
+    let later = [
+        "channel rm remade --yes",
+        "channel create remade",
+        "pub remade x --key ann",
+        "events erase remade --filter id='1' --yes",
+    ];
+    run_all(&cluster, &later).await;
+    until_archived(&cluster, &url).await;
+
+    let report = restore(&cluster, &format!("{url} --until index:{moment}")).await;
+    assert_eq!(report["later_erasures"]["erased"], json!({}));
+    assert_eq!(report["later_erasures"]["unseen"], json!({"emptied": 1, "remade": 1}));
 }
 
 #[tokio::test]

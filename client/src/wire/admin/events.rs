@@ -141,6 +141,14 @@ impl RetainedEvent {
         }
     }
 
+    /// The id that the event's worker sees.
+    #[doc(hidden)]
+    pub fn job_id(&self) -> String {
+        let own = self.event.decode().ok().and_then(|event| event.id().map(String::from));
+        let seq = self.dead_letter.as_ref().map_or(self.seq, |letter| letter.seq);
+        own.filter(|id| !id.is_empty()).unwrap_or_else(|| seq.to_string())
+    }
+
     /// The event as a first delivery, for code that handles deliveries. It cannot be settled.
     pub fn into_delivery(self) -> Delivery {
         Delivery {

@@ -231,6 +231,9 @@ pub struct ChannelReport {
     /// Whether events are kept only in the leader's memory. The counts then cover the current
     /// tenure.
     pub best_effort: bool,
+    /// Changes with each erasure that searches a channel of this name. Absent before the first one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure_checksum: Option<u32>,
     /// The channel's lanes. Empty in `status`, which reports all channels at once.
     pub suppliers: Suppliers,
 }

@@ -103,6 +103,7 @@ fn channel() -> ChannelReport {
         dead_letters: None,
         proxies: vec![proxy],
         best_effort: false,
+        erasure_checksum: None,
         suppliers: Default::default(),
     }
 }

@@ -103,6 +103,8 @@ user_data! {
     Hashes,
     /// Reasons of failures, stack traces and errors of filters. Any of them may quote an event.
     FailureTexts,
+    /// The key or the filter of an erasure.
+    Selection,
     /// Tokens, their digests, secrets, and URLs that may hold a password.
     Credentials,
 }

@@ -630,6 +630,8 @@ pub enum Command {
         url: String,
         troubles: Box<super::ArchiveTroubles>,
     },
+    /// Begins an erasure, and fences the rescues in the channels that it searches.
+    NoteErasure(Box<super::ErasureNote>),
 }
 }
 

@@ -373,4 +373,11 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &machine.archive_troubles),
         read: |machine, rest| take(rest).map(|read| machine.archive_troubles = read),
     },
+    // The checksums of erasures.
+    Section {
+        version: 46,
+        is_needed: |machine| !machine.erasures.is_empty(),
+        write: |machine, out| put(out, &machine.erasures),
+        read: |machine, rest| take(rest).map(|read| machine.erasures = read),
+    },
 ];

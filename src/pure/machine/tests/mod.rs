@@ -10,6 +10,7 @@ mod cron;
 mod defaults;
 mod duplicates;
 mod early_start;
+mod erasure_notes;
 mod event_times;
 mod facts;
 pub mod filters;

@@ -10,7 +10,7 @@ use super::need::dead_letter_route;
 use crate::core::machine::Machine;
 use crate::types::{
     ChannelSet, Code, MemberCluster, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User,
-    UserRole, advice, limits,
+    UserRole, advice,
 };
 use crate::wire::admin::AdminServiceRequest;
 
@@ -139,7 +139,7 @@ impl Principal {
             Need::Consume(channel, proxy) | Need::OnProxy(_, channel, proxy) => {
                 (channel.clone(), Some(proxy))
             }
-            Need::Letters(_, channel, proxy) => (origin(channel), proxy),
+            Need::Letters(_, channel, proxy) => (channel.without_dead_letter(), proxy),
             _ => return None,
         };
         let granted = &user.rights.consume_proxies;
@@ -248,7 +248,7 @@ impl Principal {
 
     /// Adds to the refusal of `consume` that a smaller right would do.
     fn lacks_read(&self, mut refusal: Rejection, channel: &Name) -> Rejection {
-        if matches!(self, Principal::User(_)) && origin(channel) == *channel {
+        if matches!(self, Principal::User(_)) && channel.without_dead_letter() == *channel {
             refusal.hint.push_str(&format!(
                 "; `--read {channel}` is enough for this, and cannot settle events"
             ));
@@ -298,15 +298,15 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
             is_monitor
                 || any_of(&[Right::Publish, Right::Append, Right::Consume, Right::Manage], channel)
                 || proxies.has_any_of(channel)
-                || proxies.has_any_of(&origin(channel))
+                || proxies.has_any_of(&channel.without_dead_letter())
         }
         Need::AnyOf(some, channel) => any_of(some, channel),
         Need::OnProxy(some, channel, proxy) => any_of(some, channel) || proxies.has(channel, proxy),
         Need::Letters(some, channel, Some(proxy)) => {
-            any_of(some, channel) || proxies.has(&origin(channel), proxy)
+            any_of(some, channel) || proxies.has(&channel.without_dead_letter(), proxy)
         }
         Need::Letters(some, channel, None) => {
-            any_of(some, channel) || proxies.has_any_of(&origin(channel))
+            any_of(some, channel) || proxies.has_any_of(&channel.without_dead_letter())
         }
         Need::Webhook(channel) => {
             rights.allow(Right::Consume, channel) && rights.allow(Right::Manage, channel)
@@ -319,12 +319,6 @@ fn user_meets(rights: &Rights, need: Need) -> bool {
         Need::Operator | Need::Report | Need::Proxy(_) => is_operator,
         Need::Node => false,
     }
-}
-
-/// The channel whose dead letters `channel` holds, or else `channel` itself.
-fn origin(channel: &Name) -> Name {
-    let name = channel.as_str();
-    Name::made(name.strip_suffix(limits::DEAD_LETTER_SUFFIX).unwrap_or(name).into())
 }
 
 fn member_meets(member: &MemberCluster, need: Need) -> bool {

@@ -228,7 +228,7 @@ impl Content {
 
 fn dump_command(mut command: Command, bodies: bool) -> DumpedCommand {
     // Dumps are passed on in bug reports.
-    command.hide(&[UserData::Credentials]);
+    command.hide(&[UserData::Credentials, UserData::Selection]);
     let Command::Publish(publish) = command else {
         if !bodies {
             command.hide(&[UserData::Events, UserData::Template, UserData::Hashes]);

@@ -1,20 +1,23 @@
 //! Finds the erasures in an archive's log after a restored moment, and what they mean in that moment.
 //!
-//! The log has neither their keys nor their filters, but only the sequences that they have found. Channels are
-//! compared by their ids, which are never used again.
+//! The log has the sequences that they have found. Their channels are compared by their ids, which are never used
+//! again. From level 19 on, it also has their keys and filters, by which `gone` judges the events that they have
+//! not seen.
+
+mod gone;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use self::gone::{ErasedPayloads, Repeated};
 use super::OfflineError;
 use super::archive::ArchivedEntry;
-use crate::core::machine::{Batch, Channel, Command, Machine, Page, Reply, Slot, events};
-use crate::types::unstable::read_job;
+use crate::core::machine::{Batch, Channel, Command, ErasureNote, Machine, Reply, events};
 use crate::types::{
-    ChannelId, EventBytes, Name, Payload, PayloadKey, Rejection, Route, Seq, SeqRanges, Timestamp,
-    limits,
+    ChannelId, ClusterId, EventBytes, Name, Payload, PayloadKey, Rejection, Seq, SeqRanges,
+    Timestamp, limits,
 };
 
 /// The longest time that is expected between the removal of a schedule and the record of its erasure.
@@ -27,7 +30,7 @@ pub struct ErasureReport {
     pub erased: BTreeMap<Name, u64>,
     /// The removed schedules of each channel.
     pub schedules: BTreeMap<Name, Vec<Name>>,
-    /// The most restored events of each channel that an erasure has not seen, because they had left the cluster.
+    /// The most restored events of each channel that had left the cluster before an erasure, and cannot be judged.
     pub unseen: BTreeMap<Name, u64>,
     /// The first and the last index of each later part of the log that could not be read.
     pub unread: Vec<(u64, u64)>,
@@ -38,14 +41,22 @@ pub(super) type ReadPayload<'a> = dyn Fn(PayloadKey) -> Result<Payload, OfflineE
 
 /// What the log after a moment has erased.
 pub struct LaterErasures {
+    cluster: ClusterId,
     moment: Machine,
     /// The latest state that is known.
     newest: Machine,
     /// Only what the moment has.
     events: BTreeMap<ChannelId, SeqRanges>,
-    payloads: BTreeSet<PayloadKey>,
-    /// The channels that an erasure has searched, each with the start of its history at the last one.
+    payloads: ErasedPayloads,
+    /// The channels that an erasure has searched, each with the start of its history at the last one whose key or
+    /// filter is unknown.
     searched: BTreeMap<ChannelId, Seq>,
+    /// The known keys and filters, by their channel and by whether they are keys.
+    repeated: BTreeMap<(Name, bool), Repeated>,
+    /// What those erasures add to the checksum of each channel.
+    terms: BTreeMap<Name, u32>,
+    /// The channels whose latest erasure is among them.
+    explained: BTreeSet<Name>,
     /// `cron rm` uses the same command as an erasure, so only the record that follows tells them apart.
     removed_schedules: BTreeMap<(ChannelId, Name), Timestamp>,
     schedules: BTreeSet<(ChannelId, Name)>,
@@ -63,13 +74,17 @@ struct Record {
 }
 
 impl LaterErasures {
-    pub(super) fn after(moment: &Machine) -> LaterErasures {
+    pub(super) fn after(moment: &Machine, cluster: ClusterId) -> LaterErasures {
         LaterErasures {
+            cluster,
             moment: moment.clone(),
             newest: moment.clone(),
             events: BTreeMap::new(),
-            payloads: BTreeSet::new(),
+            payloads: ErasedPayloads::default(),
             searched: BTreeMap::new(),
+            repeated: BTreeMap::new(),
+            terms: BTreeMap::new(),
+            explained: BTreeSet::new(),
             removed_schedules: BTreeMap::new(),
             schedules: BTreeSet::new(),
             unread: Vec::new(),
@@ -83,6 +98,7 @@ impl LaterErasures {
 
     /// Notes entries that cannot be read. They come in their order.
     pub fn note_unread(&mut self, first: u64, last: u64) {
+        self.explained.clear();
         match self.unread.last_mut() {
             Some((_, end)) if *end + 1 >= first => *end = last,
             _ => self.unread.push((first, last)),
@@ -108,6 +124,7 @@ impl LaterErasures {
         let erases = |command: &Command| matches!(command, Command::EraseEvents { .. });
         let mut after = before.filter(|_| batch.commands.iter().any(erases)).cloned();
         let replies = after.as_mut().map(|after| after.apply_batch(entry.id.index, &batch));
+        let stamp = before.map_or(batch.stamp, |before| before.stamp().max(batch.stamp));
         for (at, command) in batch.commands.iter().enumerate() {
             let reply = replies.as_ref().and_then(|replies| replies.get(at));
             match command {
@@ -115,6 +132,9 @@ impl LaterErasures {
                 Command::EraseEvents { channel, sequences, .. } => {
                     self.note_search(before, *channel);
                     self.note_events([before, after.as_ref()], *channel, sequences);
+                }
+                Command::NoteErasure(note) => {
+                    self.note_beginning(before, note, ErasureNote::term(entry.id.index, stamp));
                 }
                 Command::RemoveSchedule { channel, name } => {
                     self.note_removal(before, (*channel, name.clone()), &batch);
@@ -129,14 +149,30 @@ impl LaterErasures {
         }
     }
 
+    fn note_beginning(&mut self, before: Option<&Machine>, note: &ErasureNote, term: u32) {
+        let [then, now] = [Some(&self.moment), before]
+            .map(|state| state?.channel_by_name(&note.channel).map(Channel::id));
+        // A filter on default ids or sequences means other events in an earlier channel of that name.
+        let is_same = note.is_by_key || then.zip(now).is_none_or(|(then, now)| then == now);
+        let repeated = self.repeated.entry((note.channel.clone(), note.is_by_key)).or_default();
+        // Without a replay, nothing tells which events have gone.
+        let is_repeated = is_same && before.is_some() && repeated.add(note);
+        for name in note.channels().map(Name::without_dead_letter) {
+            if is_repeated {
+                let terms = self.terms.entry(name.clone()).or_default();
+                *terms = terms.wrapping_add(term);
+                self.explained.insert(name);
+            } else {
+                self.explained.remove(&name);
+            }
+        }
+    }
+
     /// An erasure is about a name. So it also concerns a channel that had the name in the restored moment.
     fn note_search(&mut self, before: Option<&Machine>, id: ChannelId) {
         let Some(named) = before.unwrap_or(&self.moment).channel(id) else { return };
-        let name = named.name().as_str();
-        let Ok(base) = Name::new(name.strip_suffix(limits::DEAD_LETTER_SUFFIX).unwrap_or(name))
-        else {
-            return;
-        };
+        let base = named.name().without_dead_letter();
+        let before = before.filter(|_| !self.explained.contains(&base));
         for name in [base.dead_letter(), base] {
             let Some(then) = self.moment.channel_by_name(&name) else { continue };
             let start = before.map_or(0, |before| {
@@ -156,8 +192,11 @@ impl LaterErasures {
             if then.is_some_and(|then| then.has_payload(seq)) {
                 self.events.entry(id).or_default().insert(seq);
             }
-            let slot = states.iter().flatten().find_map(|state| state.channel(id)?.slot(seq));
-            self.payloads.extend(slot.map(|slot| slot.key()).filter(|key| key.index <= index));
+            let mut channels = states.iter().flatten().filter_map(|state| state.channel(id));
+            let found = channels.find_map(|channel| Some((channel, channel.slot(seq)?)));
+            if let Some((channel, slot)) = found.filter(|(_, slot)| slot.key().index <= index) {
+                self.payloads.add(channel, &slot);
+            }
         }
     }
 
@@ -196,8 +235,14 @@ impl LaterErasures {
         read: &ReadPayload,
         report: &mut ErasureReport,
     ) -> Result<bool, OfflineError> {
-        for (id, seqs) in self.among_gone(read, &mut report.unseen)? {
-            self.events.entry(id).or_default().insert_all(&seqs);
+        let gone = self.judge_gone(read)?;
+        for (id, seqs) in &gone.erased {
+            self.events.entry(*id).or_default().insert_all(seqs);
+        }
+        for (id, mut seqs) in gone.unseen {
+            seqs.remove_all(self.events.get(&id).unwrap_or(&SeqRanges::new()));
+            let channel = self.moment.channel(id).filter(|_| !seqs.is_empty());
+            report.unseen.extend(channel.map(|channel| (channel.name().clone(), seqs.count())));
         }
         // The texts of failures go even where no event does.
         for id in self.searched.keys() {
@@ -220,78 +265,14 @@ impl LaterErasures {
             machine.remove_schedule_offline(*id, name).map_err(unsound)?;
             report.schedules.entry(channel.name().clone()).or_default().push(name.clone());
         }
+        // Another checksum than the cluster's stops a rescue, which is right where erased events may be left.
+        for name in report.unseen.keys() {
+            self.terms.remove(&name.without_dead_letter());
+        }
+        for (name, terms) in &self.terms {
+            machine.add_erasures_offline(name, *terms).map_err(unsound)?;
+        }
         Ok(!(self.events.is_empty() && self.schedules.is_empty()))
-    }
-
-    /// Goes through the events that the cluster has dropped since the moment, which an erasure may have missed.
-    /// Returns the copies of erased events and the results of erased jobs, and counts the others.
-    fn among_gone(
-        &self,
-        read: &ReadPayload,
-        unseen: &mut BTreeMap<Name, u64>,
-    ) -> Result<BTreeMap<ChannelId, SeqRanges>, OfflineError> {
-        let mut linked = BTreeMap::<ChannelId, SeqRanges>::new();
-        // A result is found through its job, so the jobs come first.
-        let (with_last, others): (Vec<_>, Vec<_>) =
-            self.moment.channels().partition(|channel| channel.keeps_last());
-        for channel in others.into_iter().chain(with_last) {
-            let (id, start) = (channel.id(), self.searched.get(&channel.id()));
-            let may_have_results =
-                channel.keeps_last() && !(self.events.is_empty() && linked.is_empty());
-            if start.is_none() && !may_have_results {
-                continue;
-            }
-            self.visit_gone(channel, read, &mut |seq, slot| {
-                let is_erased = |id: ChannelId, seq: Seq| {
-                    let mut found = [self.events.get(&id), linked.get(&id)].into_iter().flatten();
-                    found.any(|seqs| seqs.contains(seq))
-                };
-                let is_of_erased_job = |event: &[u8]| {
-                    let job = read_job(event).filter(|_| Route::read(event).is_none());
-                    job.is_some_and(|(queue, seq)| {
-                        let queue = Name::new(queue).ok();
-                        let queue = queue.and_then(|name| self.moment.channel_by_name(&name));
-                        queue.is_some_and(|queue| is_erased(queue.id(), seq))
-                    })
-                };
-                if slot.is_erased() || is_erased(id, seq) {
-                    return Ok(());
-                }
-                if (start.is_some() && self.payloads.contains(&slot.key()))
-                    || (may_have_results && is_of_erased_job(read(slot.key())?.event.as_bytes()))
-                {
-                    linked.entry(id).or_default().insert(seq);
-                } else if start.is_some_and(|start| seq < *start) {
-                    *unseen.entry(channel.name().clone()).or_default() += 1;
-                }
-                Ok(())
-            })?;
-        }
-        Ok(linked)
-    }
-
-    /// Visits the moment's events of a channel that the newest state lacks.
-    fn visit_gone(
-        &self,
-        channel: &Channel,
-        read: &ReadPayload,
-        visit: &mut dyn FnMut(Seq, Slot) -> Result<(), OfflineError>,
-    ) -> Result<(), OfflineError> {
-        let now = self.newest.channel(channel.id());
-        let mut visit_if_gone = |(seq, slot): (Seq, Slot)| {
-            let is_gone = channel.retains(seq) && !now.is_some_and(|now| now.retains(seq));
-            if is_gone { visit(seq, slot) } else { Ok(()) }
-        };
-        channel.slots_from(0).try_for_each(&mut visit_if_gone)?;
-        let is_trimmed =
-            |page: &&Page| now.is_none_or(|now| page.range.first < now.history_start());
-        for page in channel.sealed_from(0).map(|sealed| &sealed.page).take_while(is_trimmed) {
-            let records = page.decode(&read(page.id)?.event.body()).ok_or_else(|| {
-                OfflineError::Unsound(format!("the records under {} do not parse", page.id))
-            })?;
-            records.iter().try_for_each(&mut visit_if_gone)?;
-        }
-        Ok(())
     }
 }
 

@@ -204,7 +204,7 @@ impl Restoring {
 
     /// Begins the search for the erasures after the state.
     pub fn later_erasures(&self) -> LaterErasures {
-        LaterErasures::after(&self.replay.machine)
+        LaterErasures::after(&self.replay.machine, self.head.cluster_id)
     }
 
     /// Applies them, and takes their events out of the files. No more of the log can follow.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aqueduct_client::unstable::results;
 
 use super::context::{AdminContext, after_change};
-use super::job_status::{ENTRIES_MAX, Place, id_of};
+use super::job_status::{ENTRIES_MAX, Place};
 use super::jobs::distinct;
 use super::rejections::no_longer_leader;
 use super::scan::{Candidates, Criteria, Selected};
@@ -98,7 +98,9 @@ impl AdminContext {
         for _ in seqs {
             let read = self.read_some(channel, left.clone()).await?;
             hashes.extend(
-                read.events.iter().map(|event| (event.seq, CancelledJobs::hash_of(&id_of(event)))),
+                read.events
+                    .iter()
+                    .map(|event| (event.seq, CancelledJobs::hash_of(&event.job_id()))),
             );
             left = left.split_off(&read.next);
             if left.is_empty() {

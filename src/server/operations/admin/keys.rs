@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::context::AdminContext;
 use super::events::LOADS_MAX;
 use super::qos::find_channel;
-use super::scan::as_listed;
+use crate::core::listing::as_listed;
 use crate::core::machine::Channel;
 use crate::types::{Code, Name, Rejection, Seq, SeqRange, Start};
 use crate::wire::admin::{KeyIndexBuild, KeyPage, KeyQuery};

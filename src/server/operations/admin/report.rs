@@ -47,6 +47,7 @@ pub fn channel(machines: &MachinePair, id: ChannelId) -> Option<ChannelReport> {
         subscriber_turns: Turns::default(),
         dead_letters: dead_letters(machine, channel),
         proxies,
+        erasure_checksum: machines.replicated().erasure_checksum(channel.name()),
         suppliers: Suppliers::default(),
         best_effort: channel.admission().best_effort,
     })

@@ -1,7 +1,6 @@
 //! Reads one bounded page of a channel's retained events, and selects those that match. Only the
 //! positions are read under the state machine's lock.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aqueduct_client::unstable::Room;
@@ -9,13 +8,13 @@ use aqueduct_client::unstable::Room;
 use super::context::AdminContext;
 use crate::core::consensus::PageError;
 use crate::core::delivery::Cluster;
-use crate::core::filter::{Cause, EvalError, Exclusion, Filter, Origin, Selector, Subject};
-use crate::core::machine::{Channel, Machine, Proxy, Slot};
+use crate::core::filter::{Cause, Exclusion, Filter, Origin, Selector, Subject};
+use crate::core::listing::{Candidate, as_delivered};
+use crate::core::machine::{Channel, Machine, Proxy};
 use crate::types::{
-    ChannelId, Code, EventType, FilterError, FilterErrors, Name, OnFilterError, Payload, Rejection,
-    Seq, SeqRange, Start, Subscription, limits,
+    ChannelId, Code, EventType, FilterErrors, Name, OnFilterError, Payload, Rejection, Seq,
+    SeqRange, Start, Subscription,
 };
-use crate::wire::DeadLetter;
 use crate::wire::admin::{EventPage, RetainedEvent, UnreadableEvent};
 
 /// The most events that one page considers.
@@ -61,17 +60,10 @@ impl Criteria {
         let Some(filter) = &self.filter else { return true };
         let evaluation = filter.evaluate(subject);
         if let Some(error) = &evaluation.error {
-            count_error(errors, seq, error);
+            error.count_in(errors, seq);
         }
         evaluation.passes()
     }
-}
-
-pub(super) fn count_error(errors: &mut FilterErrors, seq: Seq, error: &EvalError) {
-    let mut message = error.to_string();
-    message.truncate(message.floor_char_boundary(limits::REASON_BYTES_MAX));
-    errors.count += 1;
-    errors.latest = Some(FilterError { seq, kind: error.kind().into(), message });
 }
 
 /// Whether `on_filter_error` delivers an event in spite of this exclusion.
@@ -89,38 +81,6 @@ pub(super) struct Candidates {
     next: Seq,
     /// The rest of the sealed page at which they have ended, if they have, up to the end of the range.
     sealed: Option<SeqRange>,
-}
-
-struct Candidate {
-    seq: Seq,
-    /// Its time of acceptance is a date.
-    slot: Slot,
-    event_type: Option<Arc<EventType>>,
-    dead_letter: Option<DeadLetter>,
-    /// The first sequence of a replayed dead letter.
-    first_seq: Option<Seq>,
-}
-
-impl Candidate {
-    fn new(machine: &Machine, channel: &Channel, seq: Seq, slot: Slot) -> Candidate {
-        Candidate {
-            seq,
-            slot: Slot { accepted: machine.calendar().date(slot.accepted), ..slot },
-            event_type: channel.event_type(slot.kind).cloned(),
-            dead_letter: dead_letter(machine, channel, seq),
-            first_seq: channel.first_seq_of_replay(seq),
-        }
-    }
-}
-
-/// An event that was read elsewhere, as a scan would list it.
-pub(super) fn as_listed(
-    machine: &Machine,
-    channel: &Channel,
-    origin: &Origin,
-    (seq, slot, payload): (Seq, Slot, Payload),
-) -> RetainedEvent {
-    as_delivered(Candidate::new(machine, channel, seq, slot), payload, origin)
 }
 
 impl Candidates {
@@ -198,18 +158,6 @@ impl Candidates {
 }
 
 /// The origin of an event in a dead-letter channel.
-fn dead_letter(machine: &Machine, channel: &Channel, seq: Seq) -> Option<DeadLetter> {
-    let letter = channel.dead_letter(seq)?;
-    Some(DeadLetter {
-        // As in a delivery, the dead-letter channel stands in for an origin that was deleted.
-        channel: machine.channel(letter.channel).unwrap_or(channel).name().clone(),
-        proxy: letter.proxy_name.clone(),
-        seq: letter.seq,
-        attempts: letter.attempts,
-        reason: letter.reason.clone(),
-    })
-}
-
 /// The result of one page.
 #[derive(Default)]
 pub(super) struct Selected {
@@ -321,21 +269,6 @@ fn select(
         }
     }
     selected
-}
-
-/// The event as a consumer receives it: replays and dead letters lose the times of their original.
-fn as_delivered(candidate: Candidate, payload: Payload, origin: &Origin) -> RetainedEvent {
-    let event = match (candidate.slot.mark.again, &candidate.dead_letter) {
-        (true, _) => payload.event.untimed().undated(),
-        (false, Some(_)) => payload.event.undated(),
-        (false, None) => payload.event,
-    };
-    let event = origin.delivered(event, candidate.seq, candidate.first_seq);
-    let payload = Payload { accepted: candidate.slot.accepted, event, ..payload };
-    let mut retained = RetainedEvent::new(candidate.seq, payload);
-    retained.dead_letter = candidate.dead_letter;
-    retained.replay_of = candidate.first_seq;
-    retained
 }
 
 /// Runs `work` on a blocking thread: filters may take too long for one that sends heartbeats.

@@ -543,6 +543,7 @@ impl Model {
                 unreachable!("`stack_traces.rs` tests it")
             }
             Command::ReleaseHold => unreachable!("`restored.rs` tests it"),
+            Command::NoteErasure(_) => unreachable!("`erasure_notes.rs` tests it"),
             Command::NoteCancelled(_) => unreachable!("`cancelled_jobs.rs` tests it"),
             Command::NoteArchive(_)
             | Command::NoteArchiveTroubles { .. }

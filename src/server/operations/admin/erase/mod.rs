@@ -1,10 +1,9 @@
 //! The admin operation that erases events, by key or by filter, with their copies.
 //!
-//! `places` says where copies can be, `work` in which order they go, `search` reads them, and `judge` decides about
-//! each. A request takes steps for a bounded time, and the leader keeps the rest for the next one. A leader that lacks
+//! `places` says where copies can be, `work` in which order they go, `search` reads them, and `core::erasure` decides
+//! about each. A request takes steps for a bounded time, and the leader keeps the rest for the next one. A leader that lacks
 //! that rest begins again.
 
-mod judge;
 mod places;
 mod search;
 mod work;
@@ -16,8 +15,7 @@ use std::time::{Duration, Instant};
 
 use aqueduct_client::unstable::results;
 
-use self::judge::{Judge, Pass, Selection};
-use self::places::{Place, Reach, Role};
+use self::places::Reach;
 pub(super) use self::work::PausedErasures;
 use self::work::{Step, Work};
 use super::context::AdminContext;
@@ -26,8 +24,9 @@ use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use super::scan::off_runtime;
 use crate::core::access::Principal;
+use crate::core::erasure::{Judge, Pass, Place, Role, Selection};
 use crate::core::filter::Origin;
-use crate::core::machine::{Channel, Command, Machine, Reply};
+use crate::core::machine::{Channel, Command, ErasureNote, Machine, Reply};
 use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::admin::{Erased, Erasure, ErasureCursor};
 
@@ -87,6 +86,7 @@ impl AdminContext {
             Ok(paused.unwrap_or_else(|| {
                 let reach = Reach::of(machine, &name, caller, is_by_key);
                 let mut work = Work::new((channel, request), reach, is_by_key);
+                work.do_next((!dry_run).then(|| Step::Note(text.clone())));
                 let results = results::channel_of(&name);
                 work.is_unknown = first.is_none()
                     && results.is_none_or(|results| machine.channel_by_name(&results).is_none());
@@ -226,6 +226,7 @@ impl Request {
     /// A step that fails can be taken again.
     async fn take(&mut self, step: Step) -> Result<(), Rejection> {
         match step {
+            Step::Note(text) => self.note(text).await?,
             Step::Schedules => self.remove_schedules().await?,
             Step::Round(done) => self.work.begin_round(done),
             Step::Search(place, pass) => self.begin_search(place, pass),
@@ -248,6 +249,26 @@ impl Request {
 
     fn is_by_key(&self) -> bool {
         matches!(*self.selection, Selection::Key(_))
+    }
+
+    async fn note(&self, text: String) -> Result<(), Rejection> {
+        let names = |role| {
+            let places = self.work.reach.with(role).filter(|place| place.name == place.base);
+            Vec::from_iter(places.map(|place| place.name.clone()))
+        };
+        let command = Command::NoteErasure(Box::new(ErasureNote {
+            channel: self.name.clone(),
+            text,
+            is_by_key: self.is_by_key(),
+            forwarded: names(Role::Forwarded),
+            results: names(Role::Results),
+            barred: self.work.reach.barred.clone(),
+        }));
+        // Before an upgrade is finished, the command would end the way back.
+        if command.since() <= self.admin.replica().cluster_protocol() {
+            self.admin.execute_unchecked(command).await?;
+        }
+        Ok(())
     }
 
     async fn remove_schedules(&mut self) -> Result<(), Rejection> {

@@ -1,34 +1,11 @@
 //! Finds the places that can have copies of a channel's events, and says which of them an erasure does not reach.
 
-use std::collections::BTreeSet;
-
 use aqueduct_client::unstable::results;
 
 use crate::core::access::{Need, Principal};
+use crate::core::erasure::{Destinations, Place, Role};
 use crate::core::machine::{Channel, Command, Machine, UserData, is_of_bridge};
 use crate::types::{Direction, Name, Right, SeqRanges};
-
-/// Why a channel is searched.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
-    /// The erasure names it.
-    Own,
-    /// It has the dead letters of that channel.
-    Letters,
-    /// Dead letters were forwarded to it, or a task has moved events there.
-    Forwarded,
-    /// Workers store results in it.
-    Results,
-}
-
-/// A channel that an erasure searches. One of dead letters may come to exist meanwhile, so it has no id.
-#[derive(Debug, Clone)]
-pub(super) struct Place {
-    pub name: Name,
-    /// The channel itself, or the one whose dead letters it has.
-    pub base: Name,
-    pub role: Role,
-}
 
 /// What an erasure covers.
 #[derive(Debug, Default)]
@@ -36,6 +13,8 @@ pub(super) struct Reach {
     pub has_schedules: bool,
     pub has_texts: bool,
     pub places: Vec<Place>,
+    /// The channels in which the caller may not erase.
+    pub barred: Vec<Name>,
     /// In words. What the caller may not see has no name.
     pub not_reached: Vec<String>,
 }
@@ -59,6 +38,8 @@ impl Reach {
                 UserData::FailureTexts => survey.reach.has_texts = true,
                 // They go with their events or at their time, and keep ids and versions true until then.
                 UserData::Hashes => {}
+                // It is only in the log, which leaves the files together with the erased events.
+                UserData::Selection => {}
                 // No event goes into them.
                 UserData::Credentials => {}
             }
@@ -104,11 +85,7 @@ struct Survey<'a> {
 impl Survey<'_> {
     /// Adds a channel with its dead letters, and lists the ways by which its events leave the cluster.
     fn add(&mut self, name: &Name, role: Role) {
-        let of_letters = if role == Role::Own { Role::Letters } else { role };
-        self.reach.places.extend([
-            Place { name: name.clone(), base: name.clone(), role },
-            Place { name: name.dead_letter(), base: name.clone(), role: of_letters },
-        ]);
+        self.reach.places.extend(Place::both(name, role));
         let machine = self.machine;
         for channel in [machine.channel_by_name(name), machine.channel_by_name(&name.dead_letter())]
         {
@@ -131,6 +108,7 @@ impl Survey<'_> {
         } else {
             return self.add(name, role);
         };
+        self.reach.barred.push(name.clone());
         let channel = named("channel", name, self.caller.meets(Need::View(name)));
         self.reach.leave(format!("{channel}, which {what}: {why}"));
     }
@@ -138,24 +116,11 @@ impl Survey<'_> {
     /// Follows dead letters and move tasks from channel to channel.
     fn add_forwarded(&mut self) {
         let machine = self.machine;
-        // A proxy may have had another `dead_letter_channel` before.
-        let mut earlier = BTreeSet::new();
-        for channel in machine.channels() {
-            let origins = channel.provenances().filter_map(|(_, past)| past.failed_in.as_ref());
-            earlier.extend(origins.map(|origin| (&origin.channel, channel.name())));
-        }
+        let destinations = Destinations::of(machine);
         let mut index = 0;
         while let Some(place) = self.reach.places.get(index).cloned() {
             index += 1;
-            let source = machine.channel_by_name(&place.name);
-            let known = earlier.iter().filter(|(origin, _)| **origin == place.name);
-            let mut targets = Vec::from_iter(known.map(|(_, target)| (*target).clone()));
-            for proxy in source.into_iter().flat_map(|source| machine.proxies(source.id())) {
-                targets.extend(proxy.qos().dead_letter_channel().cloned());
-                let tasks = machine.move_tasks_of(proxy.channel(), proxy.name()).into_iter();
-                targets.extend(tasks.filter_map(|task| Some(task.spec.destination?.channel)));
-            }
-            for target in targets.iter().filter_map(|name| machine.channel_by_name(name)) {
+            for target in destinations.from(&place.name) {
                 self.add_other(target, Role::Forwarded, "gets dead letters or moved events");
             }
         }

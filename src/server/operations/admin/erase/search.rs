@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::judge::{Pass, Selection};
-use super::places::{Reach, Role};
+use super::places::Reach;
 use crate::core::cron;
+use crate::core::erasure::{Pass, Role, Selection, is_copy};
 use crate::core::filter::{Names, Subject};
-use crate::core::machine::{Channel, Machine};
+use crate::core::listing::as_listed;
 use crate::operations::admin::context::AdminContext;
 use crate::operations::admin::qos::find_channel;
-use crate::operations::admin::scan::{Candidates, Criteria, as_listed, off_runtime};
+use crate::operations::admin::scan::{Candidates, Criteria, off_runtime};
 use crate::types::unstable::read_key;
 use crate::types::{ChannelId, Name, PayloadKey, Rejection, Seq};
 use crate::wire::admin::{RetainedEvent, UnreadableEvent};
@@ -58,7 +58,7 @@ impl AdminContext {
             let slots = channel.slots_from(range.start).take_while(|(seq, _)| *seq <= last);
             let slots = slots.filter(|(seq, _)| {
                 !is_of_copies
-                    || is_copy(machine, reach, channel, *seq).unwrap_or_else(|| {
+                    || is_copy(machine, reach.queues(), channel, *seq).unwrap_or_else(|| {
                         of_unknown_origin.insert(*seq);
                         true
                     })
@@ -146,19 +146,4 @@ impl AdminContext {
         })
         .await
     }
-}
-
-/// Whether an event has come from a channel that the erasure is about. In any other, the same key may mean somebody
-/// else. `None` if that is not recorded.
-fn is_copy(machine: &Machine, reach: &Reach, channel: &Channel, seq: Seq) -> Option<bool> {
-    let (channel, seq) = match channel.dead_letter(seq) {
-        Some(letter) => (machine.channel(letter.channel)?, letter.seq),
-        None => (channel, seq),
-    };
-    let first = channel.first_seq_of_replay(seq).unwrap_or(seq);
-    if channel.slot(first).is_some_and(|slot| !slot.mark.again) {
-        return Some(false);
-    }
-    let origin = channel.provenance(first)?.failed_in.as_ref()?;
-    Some(reach.queues().any(|queue| *queue == origin.channel))
 }

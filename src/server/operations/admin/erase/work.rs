@@ -8,11 +8,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aqueduct_client::unstable::results;
 use parking_lot::Mutex;
 
-use super::judge::{Links, Pass};
-use super::places::{Place, Reach, Role};
+use super::places::Reach;
+use crate::core::erasure::{Links, Pass, Place, Role};
 use crate::types::{ChannelId, Seq, SeqRanges};
 use crate::wire::admin::ErasureCursor;
 
@@ -28,6 +27,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone)]
 pub(super) enum Step {
+    /// Puts the key or the filter into the log.
+    Note(String),
     /// Removes the schedules that would publish such an event again.
     Schedules,
     /// Begins a round of searches, after this many.
@@ -165,8 +166,7 @@ impl Work {
     }
 
     fn with_records(&self) -> impl Iterator<Item = &Place> {
-        let places = self.reach.with(Role::Results);
-        places.filter(|place| place.base.as_str().ends_with(results::DJANGO_SUFFIX))
+        self.reach.with(Role::Results).filter(|place| place.has_records())
     }
 }
 

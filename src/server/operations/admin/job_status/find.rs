@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aqueduct_client::unstable::results;
 
 use super::choice::{Candidate, Fate, candidate, choose};
-use super::index::{Matches, Part, dead_letters_of, id_of, is_letter_of};
+use super::index::{Matches, Part, dead_letters_of, is_letter_of};
 use crate::core::machine::{Machine, SubjectKey};
 use crate::operations::admin::context::AdminContext;
 use crate::types::{Code, Event, Name, Rejection, Seq};
@@ -97,7 +97,7 @@ impl AdminContext {
     ) -> Result<(String, Option<Seq>), Rejection> {
         let Some(seq) = job.seq else { return Ok((job.id.clone(), None)) };
         if let Some(retained) = self.read_one(place.channel, seq).await? {
-            let id = id_of(&retained);
+            let id = retained.job_id();
             let has_subject = |subject: &String| {
                 retained.event.header().is_ok_and(|header| header.name == *subject)
             };

@@ -182,13 +182,6 @@ pub(super) fn dead_letters_of<'a>(machine: &'a Machine, channel: &Channel) -> Op
     channel.is_ordinary().then(|| machine.channel_by_name(&channel.name().dead_letter()))?
 }
 
-/// The id that the event's worker sees.
-pub(in crate::operations::admin) fn id_of(retained: &RetainedEvent) -> String {
-    let own = retained.event.decode().ok().and_then(|event| event.id().map(String::from));
-    let seq = retained.dead_letter.as_ref().map_or(retained.seq, |letter| letter.seq);
-    own.filter(|id| !id.is_empty()).unwrap_or_else(|| seq.to_string())
-}
-
 impl AdminContext {
     /// Finds the events with this id. If the request is dropped, the index keeps what it has read.
     pub(super) async fn with_id(
@@ -235,7 +228,7 @@ impl AdminContext {
             let read = self.scan(page, Criteria::default()).await?;
             let hasher = index.hasher.clone();
             let entry =
-                move |event: &RetainedEvent| (event.seq, hasher.hash_one(id_of(event).as_str()));
+                move |event: &RetainedEvent| (event.seq, hasher.hash_one(event.job_id().as_str()));
             let entries = if read.events.is_empty() {
                 Vec::new()
             } else {

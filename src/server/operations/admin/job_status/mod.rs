@@ -13,7 +13,7 @@ use aqueduct_client::unstable::results;
 use self::choice::Fate;
 pub(super) use self::find::Place;
 use self::find::{Found, Stored};
-pub(super) use self::index::{ENTRIES_MAX, IdIndexes, id_of};
+pub(super) use self::index::{ENTRIES_MAX, IdIndexes};
 use super::context::AdminContext;
 use super::rejections::no_longer_leader;
 use super::subjects::pause_after;

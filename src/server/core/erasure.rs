@@ -1,4 +1,6 @@
 //! Decides whether an erasure means an event: by the event itself, or by its link to one that was found.
+//!
+//! The leader asks it about the events of the cluster, and a restore about those that had left the cluster.
 
 use std::collections::BTreeSet;
 
@@ -6,18 +8,85 @@ use aqueduct_client::unstable::results;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::places::{Place, Role};
 use crate::core::filter::{Filter, Names, Origin, Subject};
-use crate::core::machine::SubjectKey;
-use crate::operations::admin::job_status::id_of;
-use crate::operations::admin::scan::count_error;
+use crate::core::machine::{Channel, Machine, SubjectKey};
 use crate::types::unstable::read_key;
 use crate::types::{Event, EventBytes, FilterErrors, Name, PayloadKey, Seq, SeqRanges, Value};
 use crate::wire::admin::RetainedEvent;
 
+/// Why a channel is searched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// The erasure names it.
+    Own,
+    /// It has the dead letters of that channel.
+    Letters,
+    /// Dead letters were forwarded to it, or a task has moved events there.
+    Forwarded,
+    /// Workers store results in it.
+    Results,
+}
+
+/// A channel that an erasure searches. One of dead letters may come to exist meanwhile, so it has no id.
+#[derive(Debug, Clone)]
+pub(crate) struct Place {
+    pub name: Name,
+    /// The channel itself, or the one whose dead letters it has.
+    pub base: Name,
+    pub role: Role,
+}
+
+impl Place {
+    /// A channel and its dead letters.
+    pub fn both(name: &Name, role: Role) -> [Place; 2] {
+        let of_letters = if role == Role::Own { Role::Letters } else { role };
+        [
+            Place { name: name.clone(), base: name.clone(), role },
+            Place { name: name.dead_letter(), base: name.clone(), role: of_letters },
+        ]
+    }
+
+    /// Whether Django keeps the records of its tasks in it.
+    pub fn has_records(&self) -> bool {
+        self.base.as_str().ends_with(results::DJANGO_SUFFIX)
+    }
+}
+
+/// The channels to which dead letters are forwarded, or tasks move events.
+pub(crate) struct Destinations<'a> {
+    machine: &'a Machine,
+    /// Origins with their destinations. A proxy may have had another `dead_letter_channel` before.
+    earlier: BTreeSet<(&'a Name, &'a Name)>,
+}
+
+impl<'a> Destinations<'a> {
+    pub fn of(machine: &'a Machine) -> Destinations<'a> {
+        let mut earlier = BTreeSet::new();
+        for channel in machine.channels() {
+            let origins = channel.provenances().filter_map(|(_, past)| past.failed_in.as_ref());
+            earlier.extend(origins.map(|origin| (&origin.channel, channel.name())));
+        }
+        Destinations { machine, earlier }
+    }
+
+    /// Those that get events directly from this channel.
+    pub fn from(&self, name: &Name) -> Vec<&'a Channel> {
+        let machine = self.machine;
+        let known = self.earlier.iter().filter(|(origin, _)| *origin == name);
+        let mut targets = Vec::from_iter(known.map(|(_, target)| (*target).clone()));
+        let source = machine.channel_by_name(name);
+        for proxy in source.into_iter().flat_map(|source| machine.proxies(source.id())) {
+            targets.extend(proxy.qos().dead_letter_channel().cloned());
+            let tasks = machine.move_tasks_of(proxy.channel(), proxy.name()).into_iter();
+            targets.extend(tasks.filter_map(|task| Some(task.spec.destination?.channel)));
+        }
+        targets.iter().filter_map(|name| machine.channel_by_name(name)).collect()
+    }
+}
+
 /// What a search of a channel looks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Pass {
+pub(crate) enum Pass {
     /// The events that have the key, or pass the filter.
     Selected,
     /// Django's records whose tasks pass the filter. They outlast the tasks, and lead to their results.
@@ -31,14 +100,14 @@ pub(super) enum Pass {
 }
 
 /// The key or the filter of an erasure.
-pub(super) enum Selection {
+pub(crate) enum Selection {
     Key(String),
     Filter(Filter),
 }
 
 /// What leads from found events to their copies and results. It has only hashes and positions.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Links {
+pub(crate) struct Links {
     jobs: BTreeSet<SubjectKey>,
     payloads: BTreeSet<PayloadKey>,
 }
@@ -61,7 +130,7 @@ fn job(queue: &str, id: &str) -> SubjectKey {
 
 /// What one step of a search has found.
 #[derive(Default)]
-pub(super) struct Findings {
+pub(crate) struct Findings {
     pub events: SeqRanges,
     pub links: Links,
     pub errors: FilterErrors,
@@ -74,7 +143,7 @@ pub(super) struct Findings {
 }
 
 /// Judges the events of one step.
-pub(super) struct Judge<'a> {
+pub(crate) struct Judge<'a> {
     pub selection: &'a Selection,
     pub links: &'a Links,
     /// The channel that the erasure names.
@@ -139,7 +208,7 @@ impl Judge<'_> {
         let passes = evaluation.passes();
         // An event that lacks the value is not among those that are meant.
         if let Some(error) = evaluation.error.filter(|error| !error.is_unknown()) {
-            count_error(errors, if seq == 0 { event.seq } else { seq }, &error);
+            error.count_in(errors, if seq == 0 { event.seq } else { seq });
             if let Some(error) = errors.latest.as_mut().filter(|_| seq == 0) {
                 // The caller may lack the right to read that channel.
                 error.message = format!("{}, in channel '{}'", error.kind, self.place.name);
@@ -149,7 +218,7 @@ impl Judge<'_> {
     }
 
     fn link(&self, event: &RetainedEvent, payload: PayloadKey, links: &mut Links) {
-        let id = id_of(event);
+        let id = event.job_id();
         links.payloads.insert(payload);
         links.jobs.insert(job(self.place.base.as_str(), &id));
         // A forwarded job has kept its own id, and may have left a failure where it came from.
@@ -204,12 +273,32 @@ impl Judge<'_> {
         if let (Selection::Key(key), Some(own)) = (self.selection, read_key(bytes.as_bytes())) {
             return own == key.as_str() && (is_own || is_linked);
         }
-        let has_records = base.ends_with(results::DJANGO_SUFFIX);
+        let has_records = self.place.has_records();
         if let Some((_, seq)) = named.filter(|_| is_own && !is_linked && !has_records) {
             found.oldest_unlinked = Some(found.oldest_unlinked.map_or(seq, |known| known.min(seq)));
         }
         is_linked
     }
+}
+
+/// Whether an event has come from one of the erasure's `queues`. In any other, the same key may mean somebody
+/// else. `None` if that is not recorded.
+pub(crate) fn is_copy<'a>(
+    machine: &Machine,
+    mut queues: impl Iterator<Item = &'a Name>,
+    channel: &Channel,
+    seq: Seq,
+) -> Option<bool> {
+    let (channel, seq) = match channel.dead_letter(seq) {
+        Some(letter) => (machine.channel(letter.channel)?, letter.seq),
+        None => (channel, seq),
+    };
+    let first = channel.first_seq_of_replay(seq).unwrap_or(seq);
+    if channel.slot(first).is_some_and(|slot| !slot.mark.again) {
+        return Some(false);
+    }
+    let origin = channel.provenance(first)?.failed_in.as_ref()?;
+    Some(queues.any(|queue| *queue == origin.channel))
 }
 
 fn has_key(event: &EventBytes, key: &str) -> bool {
