@@ -175,6 +175,13 @@ impl Publisher {
         state.conversation.lane(self.key).map_or(0, |lane| lane.next_sequence())
     }
 
+    /// The last sequence that earlier publishers have used or skipped on the lane.
+    #[doc(hidden)]
+    pub fn earlier_through(&self) -> u64 {
+        let mut state = self.client_guard.shared.lock();
+        state.conversation.lane(self.key).map_or(0, |lane| lane.earlier_through())
+    }
+
     /// Gives the next event this higher sequence. It does nothing while an event lacks its outcome.
     #[doc(hidden)]
     pub fn skip_to(&self, sequence: u64) {

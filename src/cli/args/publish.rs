@@ -132,6 +132,10 @@ pub struct Publish {
     /// make them no duplicates, and they replace no subject's event. Needs the right to manage the channel.
     #[arg(long, value_name = "PROXY", requires = "rescued", conflicts_with = "lane")]
     pub only_proxy: Option<Name>,
+    /// Publish the rescued events although their channel has had an erasure that their copy lacks. That can bring
+    /// erased events back, so repeat the erasure afterwards.
+    #[arg(long, requires = "rescued")]
+    pub with_erased: bool,
     /// Print only the summary, not a line per event.
     #[arg(long, short)]
     pub quiet: bool,

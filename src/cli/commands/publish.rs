@@ -1,5 +1,6 @@
 //! `pub`: publishes events from an argument, a file or stdin, or generates them.
 
+mod erasures;
 mod expect;
 pub mod form;
 pub mod input;
@@ -18,6 +19,7 @@ use base64::prelude::*;
 use futures::FutureExt;
 use futures::future::{Fuse, FusedFuture};
 
+use self::erasures::Erasures;
 use self::form::EventFormat;
 use self::input::Input;
 use self::records::{Records, too_large};
@@ -26,10 +28,10 @@ use self::saved::Saved;
 use self::waiting::WaitNotes;
 use super::rescue::{self, LastValues};
 use crate::args::{Common, Publish};
-use crate::client::{LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
+use crate::client::{Client, LaneChoice, PublishError, PublishOptions, PublishOutcome, Publisher};
 use crate::support::connect;
 use crate::support::exit::{Exit, Failure};
-use crate::types::{EventBytes, limits};
+use crate::types::{EventBytes, Name, limits};
 
 /// Maximum number of events passed to the lane in one call.
 const CHUNK: usize = 512;
@@ -47,58 +49,106 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     let client = connect::client(common).await?;
     let last_values = LastValues::of(common, flags).await?;
     let left_out = last_values.as_ref().map(|values| values.left_out.clone());
-    let source = supply.start(input::event_bytes_max(&client), flags.rescued, last_values);
-    let (rescue_lane, mut source) = match source {
-        Source::Input(input) if flags.rescued && flags.lane.is_none() => {
-            let saved = Saved::begin(input).await;
-            let recipient = saved::recipient(common, flags).await?;
-            (saved.lane(&recipient), Source::Saved(saved))
+    let mut source = match supply.start(input::event_bytes_max(&client), flags.rescued, last_values)
+    {
+        Source::Input(input) if flags.rescued => {
+            Source::Saved(Box::new(Saved::begin(input, flags.lane.is_some()).await))
         }
-        source => (None, source),
+        source => source,
     };
-    let lane = flags.lane.as_ref().or(rescue_lane.as_ref());
-    // Events repeated by --count need neither order nor resumption, unless the lane is named.
-    let skips_nothing = flags.count.is_none() || flags.lane.is_some();
-    let options = PublishOptions {
-        lane: lane.cloned().map_or(LaneChoice::Fresh, LaneChoice::Named),
-        admin: flags.admin.clone(),
-        first_sequence: flags.sequence.or(rescue_lane.is_some().then_some(1)),
-        deadline: connect::timeout(common)?,
-        ends_at_deadline: skips_nothing,
-        ..PublishOptions::default()
-    };
-    let mut waiting = WaitNotes::new(&client, options.deadline);
-    let mut opening = pin!(client.publisher(flags.channel.clone(), options));
-    let publisher = loop {
-        match tokio::time::timeout(waiting::TICK, &mut opening).await {
-            Ok(opened) => break opened?,
-            Err(_) => waiting.remind("the cluster to open a lane", None),
-        }
-    };
-    waiting.progressed();
-    if let Some(proxy) = &flags.only_proxy {
-        connect::admin(common)?.restrict_lane(&flags.channel, proxy, publisher.lane()).await?;
-    }
-    if let Some(lane) = &rescue_lane {
-        saved::keep_lane(common, &flags.channel, lane.clone()).await?;
-    }
-    if skips_nothing {
-        publisher.end_at_refusal();
-    }
+    let erasures = Erasures::of(common, flags, source.saved())?;
+    let recipient = saved::recipient(common, flags).await?;
+    let mut waiting = WaitNotes::new(&client, connect::timeout(common)?);
+    let opener = Opener { common, flags, client: &client, recipient, erasures };
+    let mut publisher = opener.open(&mut source, &mut waiting).await?;
     note_best_effort(&publisher);
     let mut report = Report::new(common.output, flags.quiet, &publisher);
     report.is_rescue = flags.rescued;
-    report.has_rescue_lane = rescue_lane.is_some();
-    let pumped = pump_all(&publisher, &mut source, &mut report, &mut waiting).await;
-    report.left_out = left_out.map_or(0, |count| count.load(Ordering::Relaxed));
-    let exit = report.end(pumped.map_err(|failure| match flags.file {
+    report.has_rescue_lane = opener.rescue_lane(&source).is_some();
+    let pumped = async {
+        while !pump_all(&publisher, &mut source, &mut report, &mut waiting).await? {
+            publisher = opener.open(&mut source, &mut waiting).await?;
+            report.lane = publisher.lane();
+        }
+        Ok(())
+    };
+    let mut pumped = pumped.await.map_err(|failure| match flags.file {
         Some(_) => as_usage(failure),
         None => failure,
-    }));
-    if lane.is_none() {
+    });
+    if let Some(erasures) = &opener.erasures {
+        if !(report.has_rescue_lane && erasures.fences(&flags.channel)) {
+            pumped = erasures.check_unfenced().await.and(pumped);
+        } else if pumped.is_err() || report.has_failures() {
+            // An erasure may be the cause.
+            pumped = erasures.check().await.and(pumped);
+        }
+    }
+    report.left_out = left_out.map_or(0, |count| count.load(Ordering::Relaxed));
+    let has_named_lane = flags.lane.is_some() || report.has_rescue_lane;
+    let exit = report.end(pumped);
+    if !has_named_lane {
         let _ = tokio::time::timeout(CLOSE_WAIT, publisher.close()).await;
     }
     Ok(exit)
+}
+
+/// Opens the lanes of a run. Only a rescue can have several.
+struct Opener<'a> {
+    common: &'a Common,
+    flags: &'a Publish,
+    client: &'a Client,
+    recipient: String,
+    erasures: Option<Erasures>,
+}
+
+impl Opener<'_> {
+    fn rescue_lane(&self, source: &Source) -> Option<Name> {
+        source.saved()?.lane(&self.recipient)
+    }
+
+    async fn open(
+        &self,
+        source: &mut Source,
+        waiting: &mut WaitNotes,
+    ) -> Result<Publisher, Failure> {
+        let Opener { common, flags, client, .. } = *self;
+        let rescue_lane = self.rescue_lane(source);
+        let lane = flags.lane.as_ref().or(rescue_lane.as_ref());
+        // Events repeated by --count need neither order nor resumption, unless the lane is named.
+        let skips_nothing = flags.count.is_none() || flags.lane.is_some();
+        let options = PublishOptions {
+            lane: lane.cloned().map_or(LaneChoice::Fresh, LaneChoice::Named),
+            admin: flags.admin.clone(),
+            first_sequence: flags.sequence.or(rescue_lane.is_some().then_some(1)),
+            deadline: connect::timeout(common)?,
+            ends_at_deadline: skips_nothing,
+            ..PublishOptions::default()
+        };
+        let mut opening = pin!(client.publisher(flags.channel.clone(), options));
+        let publisher = loop {
+            match tokio::time::timeout(waiting::TICK, &mut opening).await {
+                Ok(opened) => break opened?,
+                Err(_) => waiting.remind("the cluster to open a lane", None),
+            }
+        };
+        waiting.progressed();
+        // This follows the opening, because only then does a later erasure fence the lane.
+        if let Some(erasures) = &self.erasures {
+            erasures.check().await?;
+        }
+        if let Some(proxy) = &flags.only_proxy {
+            connect::admin(common)?.restrict_lane(&flags.channel, proxy, publisher.lane()).await?;
+        }
+        if let (Some(lane), Source::Saved(saved)) = (rescue_lane, source) {
+            saved::keep_lane(common, &flags.channel, lane).await?;
+            saved.opened(&publisher);
+        }
+        if skips_nothing {
+            publisher.end_at_refusal();
+        }
+        Ok(publisher)
+    }
 }
 
 /// Prints a note if the channel is best effort, where an acknowledgement is not durable.
@@ -120,18 +170,23 @@ fn as_usage(failure: Failure) -> Failure {
     }
 }
 
-/// Sends all events. Saved ones have gaps in their sequences, at which the lane must be empty.
+/// Sends all events, or returns false if the rest needs another lane. Saved ones have gaps in their sequences, at
+/// which the lane must be empty.
 async fn pump_all(
     publisher: &Publisher,
     source: &mut Source,
     report: &mut Report,
     waiting: &mut WaitNotes,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     loop {
         pump(publisher, source, report, waiting).await?;
         match source {
-            Source::Saved(saved) if saved.is_at_gap() => saved.pass_gap(publisher)?,
-            _ => return Ok(()),
+            Source::Saved(saved) if saved.is_at_gap() => {
+                if !saved.pass_gap(publisher)? {
+                    return Ok(false);
+                }
+            }
+            _ => return Ok(true),
         }
     }
 }
@@ -250,10 +305,17 @@ enum Source {
         left: u64,
     },
     Input(Input),
-    Saved(Saved),
+    Saved(Box<Saved>),
 }
 
 impl Source {
+    fn saved(&self) -> Option<&Saved> {
+        match self {
+            Source::Saved(saved) => Some(saved),
+            Source::Repeat { .. } | Source::Input(_) => None,
+        }
+    }
+
     /// The next events, at least one; `None` at the end. Cancel-safe.
     async fn next(&mut self, report: &mut Report) -> Result<Option<Vec<EventBytes>>, Failure> {
         match self {

@@ -38,6 +38,9 @@ fn first_accepted(event: &Event) -> Option<u64> {
 /// published as second events, so they are left out, unless the query is for a proxy's pending events.
 pub async fn save(common: &Common, channel: &Name, query: EventQuery) -> Result<(), Failure> {
     let (are_pending, selection) = (query.proxy.is_some(), output::to_json(&query, false));
+    // This comes first, because an erasure that begins later may miss what is saved.
+    let erasures =
+        connect::admin(common)?.channel(channel).await?.value.erasure_checksum.unwrap_or(0);
     let mut pages = Pages::new(common, channel, query)?;
     let (mut saved, mut replays) = (0, 0);
     while let Some(page) = pages.next().await? {
@@ -57,7 +60,7 @@ pub async fn save(common: &Common, channel: &Name, query: EventQuery) -> Result<
                 let accepted = Value::Text(retained.accepted_us.to_string());
                 event.header.fields.push((FIRST_ACCEPTED.into(), accepted));
             }
-            Mark { rescue, seq: retained.seq }.put(&mut event);
+            Mark { rescue, seq: retained.seq, channel: channel.clone(), erasures }.put(&mut event);
             let source = origin.source(retained.seq);
             lines +=
                 &event.to_cloud_event_json(CloudDefaults::in_channel(&event, retained.seq, source));

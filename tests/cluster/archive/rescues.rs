@@ -2,8 +2,9 @@
 
 use serde_json::json;
 
-use crate::filters::steps::{ledger, run, words};
-use crate::support::{Cluster, both, cluster};
+use super::steps::{Archiver, log_index, restore, start_on, until_archived, url};
+use crate::filters::steps::{ledger, publish, run, until, words};
+use crate::support::{Cluster, both, cluster, clusters};
 
 /// A cluster whose proxies `billing` and `audit` wait for three events.
 async fn with_orders() -> Cluster {
@@ -64,4 +65,72 @@ async fn the_hint_for_an_event_that_a_rescue_passed_over_gets_it_published() {
     rescue(&live, &saved, "billing", "with another --from, such as this sequence").await;
     rescue(&live, &rest[..1], "billing", "1 new").await;
     ledger(&live, "orders", "billing", json!({"pending": 3})).await;
+}
+
+/// Restores a moment of the live cluster into `copy`, and saves what `billing` waited for.
+async fn save_from(live: &Cluster, copy: &mut Cluster, moment: u64) -> Vec<String> {
+    let url = url(live);
+    until_archived(live, &url).await;
+    start_on(copy, &restore(live, &format!("{url} --until index:{moment} --as-copy")).await).await;
+    save(copy, "all").await
+}
+
+#[tokio::test]
+async fn a_rescue_refuses_a_file_that_is_older_than_an_erasure_and_goes_on_with_a_newer_one() {
+    let [live, mut copy] = clusters([1, 1]).await;
+    let _archiver = Archiver::start(&live, &url(&live));
+    until_archived(&live, &url(&live)).await;
+    run(&live, "channel create orders --qos history_events=0").await;
+    run(&live, "proxy create orders billing").await;
+    publish(&live, "orders", ["bob", "ann", "cy"].map(|key| json!({"partitionkey": key}))).await;
+    let moment = log_index(&live).await;
+    run(&live, "proxy purge orders billing --yes").await;
+    let older = save_from(&live, &mut copy, moment).await;
+    rescue(&live, &older[..1], "billing", "1 new").await;
+
+    run(&live, "events erase orders --key ann --yes").await;
+    rescue(&live, &older, "billing", "has had an erasure that the saved events have not").await;
+    ledger(&live, "orders", "billing", json!({"pending": 1})).await;
+    run(&copy, "events erase orders --key cy --yes").await;
+    rescue(&live, &save(&copy, "all").await, "billing", "has had an erasure").await;
+    let newer = save_from(&live, &mut copy, moment).await;
+    rescue(&live, &newer, "billing", "1 new, 1 published before").await;
+    let pending = run(&live, "events ls orders --proxy billing --cloud-events").await;
+    assert_eq!(Vec::from_iter(pending.iter().map(|event| &event["partitionkey"])), ["bob", "cy"]);
+
+    run(&live, "proxy create orders audit").await;
+    rescue(&live, &older, "audit --with-erased", "3 new").await;
+}
+
+#[tokio::test]
+async fn an_erasure_stops_a_rescue_that_is_under_way() {
+    let live = cluster(1, &[]).await;
+    run(&live, "channel create orders --qos history_events=0").await;
+    run(&live, "proxy create orders billing").await;
+    publish(&live, "orders", ["bob", "cy", "ann"].map(|key| json!({"partitionkey": key}))).await;
+    let saved = save(&live, "all").await;
+    run(&live, "proxy purge orders billing --yes").await;
+    run(&live, "qos set orders max_queue_length=1").await;
+
+    let erase = async {
+        until(&live, "proxy show orders billing", json!({"pending": 1})).await;
+        run(&live, "events erase orders --key ann --yes").await;
+        run(&live, "qos set orders max_queue_length=9").await;
+    };
+    tokio::join!(rescue(&live, &saved, "billing", "has had an erasure"), erase);
+    ledger(&live, "orders", "billing", json!({"pending": 1})).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: scripts/nightly runs it"]
+async fn a_line_in_the_first_of_very_many_gaps_is_not_taken_for_published() {
+    let live = with_orders().await;
+    run(&live, "pub orders --count 16597 --quiet").await;
+    let saved = save(&live, "all").await;
+    run(&live, "proxy purge orders billing --yes").await;
+    let scattered = Vec::from_iter(saved.iter().step_by(2).cloned());
+    rescue(&live, &scattered, "billing", "8300 new").await;
+    rescue(&live, &scattered, "billing", "0 new, 8300 published before").await;
+    rescue(&live, &saved[..3], "billing", "2 acked, 1 refused").await;
+    ledger(&live, "orders", "billing", json!({"pending": 8300})).await;
 }

@@ -175,6 +175,11 @@ impl Lane {
         self.base + self.queue.len() as u64
     }
 
+    /// The last sequence that the lane had when it was first opened.
+    pub(in crate::client) fn earlier_through(&self) -> u64 {
+        self.earlier_through
+    }
+
     /// Gives up the sequences before this one, if no event is queued.
     pub(in crate::client) fn skip_to(&mut self, sequence: u64) {
         if self.queue.is_empty() {

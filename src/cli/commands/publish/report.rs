@@ -28,7 +28,7 @@ const RESCUE_THE_REST: &str = "an earlier run of this rescue did not have this e
 pub struct Report {
     format: Format,
     quiet: bool,
-    lane: LaneId,
+    pub lane: LaneId,
     best_effort: bool,
     acked: u64,
     refused: u64,
@@ -81,6 +81,11 @@ impl Report {
     /// How many events have an answer.
     pub fn answered(&self) -> u64 {
         self.acked + self.refused + self.unknown
+    }
+
+    /// Whether an event was not accepted.
+    pub fn has_failures(&self) -> bool {
+        !self.failures.is_empty()
     }
 
     /// The input position of the oldest unanswered event.
@@ -162,6 +167,9 @@ impl Report {
         if self.has_rescue_lane && rejection.code == Code::OutOfSequence {
             failure.hint = RESCUE_THE_REST.into();
         }
+        if self.has_rescue_lane && rejection.code == Code::LaneFenced {
+            failure.hint = "an erasure or another run has stopped this rescue; repeat it".into();
+        }
         if let (Code::NoLeader, Some(outage)) = (rejection.code, &self.outage) {
             failure.message = format!("{} ({outage})", failure.message);
         }
@@ -212,7 +220,7 @@ impl Report {
         }
         self.failures.iter().for_each(|failure| failure.print(self.format));
         self.print_counts();
-        if self.has_rescue_lane && self.duplicates > 0 {
+        if self.has_rescue_lane && self.duplicates > 0 && self.duplicates == self.answered() {
             let events = output::events(self.duplicates);
             let message =
                 format!("this run did not add {events} that the cluster had accepted before");
