@@ -17,7 +17,7 @@ use super::event::{
 };
 use super::extract::{Json, Path, wants_stream};
 use super::pull::in_range;
-use super::warning::Warnings;
+use super::warning::{Warning, Warnings};
 use super::{Api, ApiError, Caller, EventsCaller, stream};
 use crate::client::SubscribeOptions;
 use crate::core::access::Need;
@@ -124,7 +124,34 @@ async fn events(
         query.end = until.last_seq().checked_add(1);
     }
     let page = caller.admin().events(&channel, &query).await?.value;
+    if Box::pin(may_lack_start(&caller, &channel, query.from)).await? {
+        warnings.add(Warning::new(
+            format!("earlier events of channel '{channel}' are no longer retained"),
+            "some of them may have come after the given time",
+        ));
+    }
     Ok(page_answer(&caller, page, warnings).await)
+}
+
+/// Whether events from a time on may be gone. The time of a deleted event is not kept, so only a retained
+/// event just before the start shows that none is.
+pub(super) async fn may_lack_start(
+    caller: &Caller,
+    channel: &Name,
+    start: Start,
+) -> Result<bool, ApiError> {
+    if !matches!(start, Start::Time(_)) {
+        return Ok(false);
+    }
+    let admin = caller.admin();
+    let mut query = EventQuery::default();
+    (query.from, query.max) = (start, Some(0));
+    let before = admin.events(channel, &query).await?.value.next.saturating_sub(1);
+    if before == 0 {
+        return Ok(false);
+    }
+    query.from = Start::Seq(before);
+    Ok(admin.events(channel, &query).await?.value.next > before)
 }
 
 fn page_query(selection: Selection) -> Result<EventQuery, ApiError> {
