@@ -22,6 +22,7 @@ mod overview;
 mod proxies;
 mod qos;
 mod quotas;
+mod rights;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -61,6 +62,7 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
         dead_letters::routes,
         erasure::routes,
         users::routes,
+        rights::routes,
         quotas::routes,
         hosts::routes,
         bridges::routes,
