@@ -103,7 +103,12 @@ pub struct NoFields {}
 
 /// Reads a body as [`Json`] does.
 pub fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
-    serde_json::from_slice(json_object(body)?).map_err(not_understood)
+    let text = json_object(body)?;
+    serde_json::from_slice(text).map_err(|error| match error.is_data() {
+        true => not_valid::<T>(text, error),
+        false => ApiError::malformed(format!("the body is not JSON: {}", shortened(&error)))
+            .hint("send a JSON object in UTF-8; in a shell, put it in single quotes"),
+    })
 }
 
 fn json_object(body: &[u8]) -> Result<&[u8], ApiError> {
@@ -116,14 +121,22 @@ fn json_object(body: &[u8]) -> Result<&[u8], ApiError> {
     }
 }
 
-fn not_understood(error: serde_json::Error) -> ApiError {
+/// Names the field that `error` is about. Only a refused body is read again to find it, because
+/// following the path costs time.
+fn not_valid<T: DeserializeOwned>(text: &[u8], error: serde_json::Error) -> ApiError {
     let why = shortened(&error);
-    match error.is_data() {
-        true => ApiError::malformed(format!("the body is not valid: {why}"))
-            .hint("/v1/openapi.json describes the body of each route"),
-        false => ApiError::malformed(format!("the body is not JSON: {why}"))
-            .hint("send a JSON object in UTF-8; in a shell, put it in single quotes"),
-    }
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    // It can quote a long value, and the request has room for one such error.
+    drop(error);
+    let mut reader = serde_json::Deserializer::from_slice(text);
+    let part = match serde_path_to_error::deserialize::<_, T>(&mut reader) {
+        Err(error) if error.path().iter().next().is_some() => {
+            format!("field `{}`", shortened(error.path()))
+        }
+        _ => "body".to_string(),
+    };
+    invalid(&part, why.strip_suffix(position.as_str()).unwrap_or(&why))
+        .hint("/v1/openapi.json describes the body of each route")
 }
 
 impl<T: Serialize> IntoResponse for Json<T> {
