@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::existing::{self, Existing};
 use crate::args::{ClusterAdd, Clusters, Common, Format};
 use crate::client::AdminError;
+use crate::server::reports::member_proxies_warning;
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::Interrupts;
@@ -63,12 +64,11 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
         Clusters::Rm { name } => {
             let answer = admin.remove_cluster(name).await?;
             output::result(common.output, &answer, |_| {
-                format!(
-                    "removed {name}: its own token, if any, is revoked. Its proxies keep their events; \
-                     to remove them, run this for each channel that it consumed from:\n  {}",
-                    advice!(admin_rm, "CHANNEL", format_args!("cluster.{name}"))
-                )
+                format!("removed {name}: its own token, if any, is revoked")
             });
+            if let Some((message, hint)) = member_proxies_warning(&admin, name).await {
+                output::warn(&message, &hint);
+            }
         }
         Clusters::Reseed { name } => {
             let answer = admin.reseed_cluster(name).await?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::args::{Common, Hosts};
+use crate::server::reports::last_host_warning;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
 use crate::types::{HostState, advice};
@@ -28,6 +29,12 @@ pub async fn run(common: &Common, command: &Hosts) -> Result<Exit, Failure> {
             output::result(common.output, &admin.drain_host(name).await?, |_| {
                 format!("{name} is drained: its weight is 0 until {}", advice!(hosts_resume, name))
             });
+            // The drain is made, so it is no error if the list fails.
+            if let Ok(list) = admin.hosts().await
+                && let Some((message, hint)) = last_host_warning(&list.value.hosts, name)
+            {
+                output::warn(&message, &hint);
+            }
         }
         Hosts::Resume { name } => {
             output::result(common.output, &admin.resume_host(name).await?, |answer| {

@@ -5,6 +5,7 @@ mod forecast;
 mod identities;
 mod job_status;
 mod letters;
+mod remainders;
 mod search;
 mod until;
 
@@ -16,6 +17,7 @@ pub use self::forecast::{forecast_one, start_warnings};
 pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters};
 pub use self::job_status::{JobStatusReport, job_status_report};
 pub use self::letters::{LetterAction, LettersTaken};
+pub use self::remainders::{last_host_warning, member_proxies_warning};
 pub(crate) use self::search::id_filter;
 pub use self::search::{explain_by_id, find_letters};
 pub use self::until::Until;

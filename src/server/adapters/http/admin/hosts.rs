@@ -3,11 +3,13 @@
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::{Reply, not_found_if, ok, uncached};
 use crate::adapters::http::extract::{NoOptions, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
-use crate::types::{Code, Name};
+use crate::support::reports::last_host_warning;
+use crate::types::{Code, Forecast, Name};
 use crate::wire::admin::{Answer, HostEntry, HostList, PoolWeights};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -41,10 +43,20 @@ async fn list_hosts(caller: Caller) -> Reply {
 }
 
 /// Give a host the weight 0 until it is resumed
+///
+/// A warning says if no other host of its pool takes requests.
 #[utoipa::path(post, path = "/v1/hosts/{host}/drain", tag = "hosts",
-    responses((status = 200, description = "The host.", body = Answer<HostEntry>)))]
-async fn drain_host(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
-    host(caller.admin().drain_host(&name).await)
+    request_body = Option<RemovalRequest>,
+    responses((status = 200, description = "The host.", body = Answer<WithLosses<HostEntry>>)))]
+async fn drain_host(caller: Caller, Path(name): Path<Name>, options: RemovalOptions) -> Reply {
+    let (admin, mut outlook) = (caller.admin(), Outlook::from(Forecast::default()));
+    let hosts = admin.hosts().await?.value.hosts;
+    outlook.warnings.add_all(last_host_warning(&hosts, &name));
+    if is_dry_run(options) {
+        return outlook.dry_run();
+    }
+    let answer = admin.drain_host(&name).await.map_err(|error| missing("unknown_host", error))?;
+    ok(&outlook.added_to(answer))
 }
 
 /// End the drain of a host

@@ -7,12 +7,14 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_run};
 use super::users::{OVERLAP, RotateRequest, present};
 use super::{Admin, Reply, made, ok, split, uncached, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
-use crate::types::{ChannelSet, MemberCluster, Name, TokenDigest};
+use crate::support::reports::member_proxies_warning;
+use crate::types::{ChannelSet, Forecast, MemberCluster, Name, TokenDigest};
 use crate::wire::admin::{Answer, ClusterEntry, ClusterList, MemberDetails};
 
 pub fn routes() -> OpenApiRouter<Api> {
@@ -167,10 +169,22 @@ async fn change_cluster(
 }
 
 /// Remove a member cluster, and revoke its token
+///
+/// Its proxies stay, and a warning names them.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}", tag = "bridges",
-    responses((status = 200, description = "The other clusters.", body = Answer<ClusterList>)))]
-async fn remove_cluster(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
-    ok(&caller.admin().remove_cluster(&name).await?)
+    request_body = Option<RemovalRequest>,
+    responses((status = 200, description = "The other clusters.", body = Answer<WithLosses<ClusterList>>)))]
+async fn remove_cluster(caller: Caller, Path(name): Path<Name>, options: RemovalOptions) -> Reply {
+    let (admin, mut outlook) = (caller.admin(), Outlook::from(Forecast::default()));
+    if is_dry_run(options) {
+        // This refuses a caller that may not see the members.
+        admin.clusters().await?;
+        outlook.warnings.add_all(member_proxies_warning(&admin, &name).await);
+        return outlook.dry_run();
+    }
+    let answer = admin.remove_cluster(&name).await?;
+    outlook.warnings.add_all(member_proxies_warning(&admin, &name).await);
+    ok(&outlook.added_to(answer))
 }
 
 /// Bind a member cluster's token to the next cluster that presents it

@@ -20,6 +20,7 @@ function drain({ name }) {
     title: `Drain ${name}?`,
     text: "Its weight becomes 0, so load balancers send it no new requests until it is resumed.",
     verb: "Drain",
+    forecast: () => Promise.all([api.dryRun("POST", path`hosts/${name}/drain`)]),
     async run() {
       await api.post(path`hosts/${name}/drain`);
       return `Host ${name} is draining.`;
