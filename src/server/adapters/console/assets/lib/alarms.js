@@ -56,10 +56,25 @@ function ofPool({ message, hint }) {
   return alarm("bad", capitalized(message), sentence(hint), ["hosts"]);
 }
 
-function ofBridge({ name, state, lag_events, lag_s }) {
-  if (!isAlarming(bridgeTone(state))) return null;
-  const text = `${plural(lag_events, "event")} waiting, the oldest for ${duration(lag_s * 1000)}.`;
-  return alarm(bridgeTone(state), `Bridge ${name} is ${state}`, text, ["clusters"]);
+/** "unknown for 40 s" if a source of the bridge has not just reported its lag, and otherwise null. */
+export function unknownLag({ lag_known, legs, ledgers }) {
+  if (lag_known) return null;
+  // Only the age of a leg without known events is the time since the last report.
+  const silent = legs.filter((leg, place) => !ledgers[place]?.lag_known && leg.lag_events === 0);
+  const seconds = Math.max(0, ...silent.map(({ lag_s }) => lag_s));
+  return seconds >= 1 ? `unknown for ${duration(seconds * 1000)}` : "unknown";
+}
+
+function ofBridge(bridge) {
+  const { name, state, lag_events, lag_s } = bridge;
+  const unknown = unknownLag(bridge);
+  const holdsEvents = state === "paused" && (lag_events > 0 || unknown);
+  if (!holdsEvents && !isAlarming(bridgeTone(state))) return null;
+  const waiting = `${plural(lag_events, "event")} waiting`;
+  const text = unknown
+    ? `Its lag is ${unknown}.${lag_events > 0 ? ` The last count had ${waiting}.` : ""}`
+    : `${waiting}${lag_events > 0 ? `, the oldest for ${duration(lag_s * 1000)}` : ""}.`;
+  return alarm(holdsEvents ? "warn" : bridgeTone(state), `Bridge ${name} is ${state}`, text, ["clusters"]);
 }
 
 function ofMember(member) {
@@ -119,6 +134,11 @@ function ofLetters(kept) {
   return kept > 0 && alarm("warn", plural(kept, "dead letter"), text, ["dead-letters"]);
 }
 
+function ofUnread([part, { message }]) {
+  const text = `${sentence(message)} Alarms about them may be missing or out of date.`;
+  return alarm("warn", `The ${part} cannot be read`, text, []);
+}
+
 /** The alarms as `{tone, title, text, page}`, the worst first. */
 export function alarms({
   nodes = [],
@@ -139,6 +159,7 @@ export function alarms({
   deadLetters,
   letterWarnings = [],
   refusal,
+  unread = {},
   hasLeader = true,
 }) {
   const all = [
@@ -164,6 +185,8 @@ export function alarms({
     ...hostWarnings.map(ofPool),
     ...hosts.map(ofHost),
     ofLetters(deadLetters),
+    // Without a leader nothing can be read, which its own alarm says.
+    ...(hasLeader ? Object.entries(unread).map(ofUnread) : []),
   ];
   return ["bad", "warn"].flatMap((tone) => all.filter((one) => one?.tone === tone));
 }

@@ -1,4 +1,4 @@
-// The bridges of this cluster: adding, pausing and removing them.
+// The bridges of this cluster: adding, changing, pausing and removing them.
 
 import { api, path } from "../lib/api.js";
 import { splitList, visible } from "../lib/format.js";
@@ -6,11 +6,21 @@ import { bridgeTone } from "../lib/health.js";
 import { isOperator } from "../lib/rights.js";
 import { ask } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
-import { fieldRow, listField, nameField, textField } from "../ui/fields.js";
+import { editedList, fieldRow, listEdits, listField, nameField, textField, watchEdits } from "../ui/fields.js";
 import { actions, amount, button, card, code, detail, muted, state } from "../ui/parts.js";
 import { table } from "../ui/table.js";
 import { report, toast } from "../ui/toast.js";
-import { lagText } from "./cluster-map.js";
+import { bridgeLagText } from "./cluster-map.js";
+
+const WAYS = ["export", "import"];
+
+function serversField(servers = []) {
+  return textField("Servers", "servers", {
+    required: true,
+    value: servers.join(", "),
+    help: "Client addresses of its nodes, such as tls://global.example.com:7400",
+  });
+}
 
 export function addBridge() {
   ask({
@@ -18,10 +28,7 @@ export function addBridge() {
     text: "This cluster connects to the other one, and copies events between channels of the same name.",
     fields: [
       nameField(),
-      textField("Servers", "servers", {
-        required: true,
-        help: "Client addresses of its nodes, such as tls://global.example.com:7400",
-      }),
+      serversField(),
       textField("Token", "token", {
         type: "password",
         help: "The token that this cluster got as a member there.",
@@ -34,11 +41,61 @@ export function addBridge() {
     verb: "Add",
     async run(values) {
       const { name, servers, token } = values;
-      const legs = ["export", "import"].flatMap((way) =>
+      const legs = WAYS.flatMap((way) =>
         splitList(values[way]).map((local) => ({ way, local })),
       );
       await api.post("bridges", { name, servers: splitList(servers), token, legs });
       return `Bridge ${name} was added.`;
+    },
+  });
+}
+
+function warnOfLeftovers({ left_at_peer: left }) {
+  if (left.length === 0) return;
+  toast(`Delete these proxies at the peer, where they keep collecting events: ${left.join(", ")}`, "bad");
+}
+
+/** The channels that the legs of one way consume from, by which the API names them. */
+function sourcesOf({ legs }, way) {
+  return legs.filter((leg) => leg.way === way).map((leg) => (way === "export" ? leg.local : leg.remote));
+}
+
+/** The request for the edited fields alone. Other legs keep their destinations, types and filters. */
+async function changeOf(bridge, edits) {
+  const change = { token: edits.token, legs: [] };
+  if ("servers" in edits) {
+    const { servers } = await api.get(path`bridges/${bridge.name}`);
+    change.servers = editedList(bridge.servers, edits.servers, servers);
+  }
+  for (const way of WAYS.filter((way) => way in edits)) {
+    const { added, removed } = listEdits(sourcesOf(bridge, way), edits[way]);
+    change.legs.push(...added.map((channel) => ({ way, channel })));
+    change[`remove_${way}s`] = removed;
+  }
+  return change;
+}
+
+function editBridge(bridge) {
+  const route = path`bridges/${bridge.name}`;
+  const fields = [
+    serversField(bridge.servers),
+    textField("Token", "token", { type: "password", help: "Leave it empty to keep the token." }),
+    fieldRow(
+      listField("Export", "export", sourcesOf(bridge, "export"), "Channels to send."),
+      listField("Import", "import", sourcesOf(bridge, "import"), "The other cluster's channels to receive."),
+    ),
+  ];
+  const editsOf = watchEdits(fields);
+  const change = (values) => changeOf(bridge, editsOf(values));
+  ask({
+    title: `Edit bridge ${bridge.name}`,
+    text: "Waiting events stay, except those of a channel that you remove.",
+    fields,
+    verb: "Save",
+    forecast: async (values) => [await api.dryRun("PATCH", route, await change(values))],
+    async run(values, query) {
+      warnOfLeftovers(await api.patch(route, await change(values), query));
+      return `Bridge ${bridge.name} was changed.`;
     },
   });
 }
@@ -51,12 +108,7 @@ function removeBridge({ name }) {
     danger: true,
     forecast: () => Promise.all([api.dryRun("DELETE", path`bridges/${name}`)]),
     async run() {
-      const { left_at_peer: left } = await api.delete(path`bridges/${name}`);
-      if (left.length > 0)
-        toast(
-          `Delete these proxies at the peer, where they keep collecting events: ${left.join(", ")}`,
-          "bad",
-        );
+      warnOfLeftovers(await api.delete(path`bridges/${name}`));
       return `Bridge ${name} was removed.`;
     },
   });
@@ -68,6 +120,7 @@ function buttons(bridge) {
   const change = (verb, done) => () =>
     report(api.post(path`bridges/${name}/${verb}`), `Bridge ${name} was ${done}.`);
   return actions(
+    button("Edit", () => editBridge(bridge), look),
     bridge.state === "paused"
       ? button("Resume", change("resume", "resumed"), look)
       : button("Pause", change("pause", "paused"), look),
@@ -103,7 +156,7 @@ export function bridgesCard(bridges) {
         ["Bridge", ({ name, servers }) => [name, detail(servers.join(", "))], "name"],
         ["State", stateCell],
         ["Channels", ({ legs }) => legs.map(leg)],
-        ["Lag", lagText, "number"],
+        ["Lag", bridgeLagText, "number"],
         ["Settled", ({ settled }) => amount(settled), "number"],
         isOperator() && ["Actions", buttons, "buttons"],
       ],

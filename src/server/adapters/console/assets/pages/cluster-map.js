@@ -1,5 +1,6 @@
 // The picture of this cluster, with a line to each member and to the peer of each bridge.
 
+import { unknownLag } from "../lib/alarms.js";
 import { cluster } from "../lib/cluster.js";
 import { compact, duration, plural } from "../lib/format.js";
 import { bridgeTone, memberLag, memberState } from "../lib/health.js";
@@ -8,12 +9,28 @@ import { card, detail, empty, state } from "../ui/parts.js";
 
 /** The picture has room for so many clusters, the troubled ones first. The tables have all. */
 const BOXES_MAX = 12;
+/** A member reports every few seconds. The lag in an older report says nothing about the present. */
+const REPORT_CURRENT_MS = 20_000;
 
-export function lagText({ lag_events, lag_s }) {
+function lagText({ lag_events, lag_s }) {
   if (lag_events === 0) return "no lag";
   return lag_s >= 1
     ? `lag ${compact(lag_events)} · ${duration(lag_s * 1000)}`
     : `lag ${compact(lag_events)}`;
+}
+
+export function bridgeLagText(bridge) {
+  const unknown = unknownLag(bridge);
+  if (!unknown) return lagText(bridge);
+  return bridge.lag_events > 0 ? `${unknown} · last ${compact(bridge.lag_events)}` : unknown;
+}
+
+export function memberLagText(member) {
+  const { last_seen_ms, report } = member;
+  if (last_seen_ms > REPORT_CURRENT_MS) return `unknown for ${duration(last_seen_ms)}`;
+  // A bridge that is not connected cannot count what waits for its imports.
+  const isCut = report.bridges.some(({ state }) => state === "connecting" || state === "unknown");
+  return isCut ? "unknown" : lagText(memberLag(member));
 }
 
 function nodeDots(nodes, leader) {
@@ -33,7 +50,7 @@ function ofMember(member) {
     name,
     remark: report ? `member · ${plural(report.nodes.length, "node")}` : "member",
     dots: report && nodeDots(report.nodes, report.leader),
-    label: report && lagText(memberLag(member)),
+    label: report && memberLagText(member),
   };
 }
 
@@ -45,7 +62,7 @@ function ofBridge(bridge) {
     text: state,
     tone: bridgeTone(state),
     remark: `bridge to ${servers[0]}`,
-    label: lagText(bridge),
+    label: bridgeLagText(bridge),
   };
 }
 

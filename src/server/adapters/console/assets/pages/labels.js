@@ -12,9 +12,14 @@ import { table } from "../ui/table.js";
 function setLabel(route) {
   ask({
     title: "Set a label",
-    text: "A label with the same key is replaced.",
     fields: [textField("Key", "key", { required: true }), textField("Value", "value")],
     verb: "Save",
+    async forecast({ key, value }) {
+      const { labels } = await api.get(route);
+      if (!Object.hasOwn(labels, key) || labels[key] === value) return [];
+      const warnings = [{ message: `this replaces the value "${labels[key]}" of the label ${key}` }];
+      return [{ warnings, losses: [{ kind: "label", name: labels[key] }] }];
+    },
     async run({ key, value }) {
       await api.patch(route, { labels: { [key]: value } });
       return "The label was set.";

@@ -3,12 +3,13 @@
 import { advice } from "../lib/advice.js";
 import { api, path } from "../lib/api.js";
 import { ago, count, splitList, visible } from "../lib/format.js";
-import { memberLag, memberState } from "../lib/health.js";
+import { memberState } from "../lib/health.js";
 import { isOperator } from "../lib/rights.js";
 import { ask, showSecret } from "../ui/dialog.js";
-import { listField, nameField } from "../ui/fields.js";
-import { actions, amount, button, card, chips, detail, muted, prose, state } from "../ui/parts.js";
+import { editedList, listField, nameField, watchEdits } from "../ui/fields.js";
+import { actions, button, card, chips, detail, muted, prose, state } from "../ui/parts.js";
 import { pagedTable } from "../ui/table.js";
+import { memberLagText } from "./cluster-map.js";
 
 function channelFields({ publish, consume } = {}) {
   return [
@@ -49,13 +50,20 @@ export function addMember() {
 }
 
 function editMember(member) {
+  const { name } = member;
+  const fields = channelFields(member);
+  const editsOf = watchEdits(fields);
   ask({
-    title: `Channels of ${member.name}`,
-    fields: channelFields(member),
+    title: `Channels of ${name}`,
+    fields,
     verb: "Save",
     async run(values) {
-      await api.patch(path`clusters/${member.name}`, channelsOf(values));
-      return `Member ${member.name} was changed.`;
+      const { clusters } = await api.get("clusters");
+      // If it is gone, the change is refused.
+      const current = clusters.find((one) => one.member && one.name === name) ?? member;
+      const edited = ([right, text]) => [right, editedList(member[right], text, current[right])];
+      await api.patch(path`clusters/${name}`, Object.fromEntries(Object.entries(editsOf(values)).map(edited)));
+      return `Member ${name} was changed.`;
     },
   });
 }
@@ -66,6 +74,7 @@ function removeMember({ name }) {
     text: "Its token stops working, and no more events are sent to it or received from it. This cannot be undone.",
     verb: "Remove",
     danger: true,
+    forecast: () => Promise.all([api.dryRun("DELETE", path`clusters/${name}`)]),
     async run() {
       await api.delete(path`clusters/${name}`);
       return `Member ${name} was removed.`;
@@ -109,7 +118,7 @@ export function membersCard(members, offset) {
         ["State", stateCell],
         ["Publish", channels("publish")],
         ["Consume", channels("consume")],
-        ["Lag", (row) => (row.report ? amount(memberLag(row).lag_events) : muted("–")), "number"],
+        ["Lag", (row) => (row.report ? memberLagText(row) : muted("–")), "number"],
         [
           "Report",
           ({ last_seen_ms }) => muted(last_seen_ms === null ? "–" : ago(last_seen_ms)),

@@ -5,7 +5,7 @@ import { clock, splitList } from "../lib/format.js";
 import { isOperator, patternsOf } from "../lib/rights.js";
 import { replaceToken, session } from "../lib/session.js";
 import { ask, showSecret } from "../ui/dialog.js";
-import { fieldRow, listField, nameField, selectField, textField } from "../ui/fields.js";
+import { editedList, fieldRow, listField, nameField, selectField, textField, watchEdits } from "../ui/fields.js";
 import { actions, badge, button, chips, detail, empty, muted, pageHead } from "../ui/parts.js";
 import { searchable } from "../ui/searchable.js";
 
@@ -56,11 +56,13 @@ function rightsFields(rights = {}) {
   ];
 }
 
+const limitOf = (text) => (text ? Number(text) : null);
+
 function rightsOf(values) {
   return {
     ...Object.fromEntries(LISTS.map((name) => [name, splitList(values[name])])),
     role: values.role || null,
-    max_connections: values.connections ? Number(values.connections) : null,
+    max_connections: limitOf(values.connections),
   };
 }
 
@@ -84,18 +86,33 @@ function addUser() {
   });
 }
 
-function editUser({ name, rights }) {
+/** The request for the edited fields alone, so that it undoes nothing that was changed meanwhile. */
+async function changeOf({ name, rights: shown }, edits) {
+  const { rights } = await api.get(path`users/${name}`);
+  const change = {};
+  for (const list of LISTS.filter((list) => list in edits)) {
+    change[list] = editedList(patternsOf(shown, list), edits[list], patternsOf(rights, list));
+  }
   // The field Consume has all proxies that are to stay.
-  const proxies = rights.consume_proxies && { consume_proxies: [] };
-  const change = (values) => ({ ...rightsOf(values), ...proxies });
+  if ("consume" in edits && rights.consume_proxies) change.consume_proxies = [];
+  if ("role" in edits) change.role = edits.role || null;
+  if ("connections" in edits) change.max_connections = limitOf(edits.connections);
+  return change;
+}
+
+function editUser(user) {
+  const { name } = user;
+  const fields = rightsFields(user.rights);
+  const editsOf = watchEdits(fields);
+  const change = (values) => changeOf(user, editsOf(values));
   ask({
     title: `Rights of ${name}`,
     text: ["If the rights become narrower, the user's connections are closed.", ownWarning(name)],
-    fields: rightsFields(rights),
+    fields,
     verb: "Save",
-    forecast: (values) => Promise.all([api.dryRun("PATCH", path`users/${name}`, change(values))]),
+    forecast: async (values) => [await api.dryRun("PATCH", path`users/${name}`, await change(values))],
     async run(values) {
-      await api.patch(path`users/${name}`, change(values));
+      await api.patch(path`users/${name}`, await change(values));
       return `User ${name} was changed.`;
     },
   });

@@ -1,5 +1,6 @@
 // The fields of forms, each with its label and an optional line of help.
 
+import { splitList } from "../lib/format.js";
 import { h } from "./dom.js";
 
 let lastId = 0;
@@ -38,8 +39,8 @@ export function selectField(label, name, list, { help, value } = {}) {
   return labelled(label, help, h("select", { name }, options(list, value)));
 }
 
-export function checkbox(label, name) {
-  return h("label", { class: "checkbox" }, h("input", { type: "checkbox", name }), label);
+export function checkbox(label, name, checked = false) {
+  return h("label", { class: "checkbox" }, h("input", { type: "checkbox", name, checked }), label);
 }
 
 export const fieldRow = (...fields) => h("div", { class: "field-row" }, fields);
@@ -65,4 +66,43 @@ export function formValues(form) {
     form.elements.namedItem(name).type === "textarea" ? value : value.trim(),
   ];
   return Object.fromEntries([...new FormData(form)].map(clean));
+}
+
+/** Notes what `fields` hold now. Returns a function that picks from a form's values those that differ. */
+export function watchEdits(fields) {
+  const before = controlsOf(fields).map(({ name, type, value, checked }) => {
+    if (type === "checkbox") return [name, checked ? value : ""];
+    return [name, type === "textarea" ? value : value.trim()];
+  });
+  return (values) => {
+    const edited = before.filter(([name, value]) => (values[name] ?? "") !== value);
+    return Object.fromEntries(edited.map(([name]) => [name, values[name] ?? ""]));
+  };
+}
+
+/** Enters values into `fields`, as if the user had typed them. */
+export function enter(fields, values) {
+  for (const control of controlsOf(fields).filter(({ name }) => name in values)) {
+    if (control.type === "checkbox") control.checked = values[control.name] !== "";
+    else control.value = values[control.name];
+  }
+}
+
+function controlsOf(fields) {
+  return fields.flatMap((field) => [...field.querySelectorAll("[name]")]);
+}
+
+/** The items that were added to and removed from a list field that showed `shown`, and has `text` now. */
+export function listEdits(shown, text) {
+  const typed = splitList(text);
+  return {
+    added: typed.filter((item) => !shown.includes(item)),
+    removed: shown.filter((item) => !typed.includes(item)),
+  };
+}
+
+/** Applies the edits of a list field to the `current` list, which someone else may have changed. */
+export function editedList(shown, text, current) {
+  const { added, removed } = listEdits(shown, text);
+  return [...new Set([...current.filter((item) => !removed.includes(item)), ...added])];
 }
