@@ -77,8 +77,9 @@ function clockCell({ id }) {
   const ms = cluster.status.clocks?.offsets.find(({ node }) => node === id)?.offset_ms;
   if (ms === undefined) return muted("–");
   if (Math.abs(ms) < 1000) return muted("in sync");
-  // An offset of two hours is measured as a little more or less, and `duration` rounds down.
-  return `${duration(Math.abs(ms) * 1.01)} ${ms > 0 ? "ahead" : "behind"}`;
+  // An offset of two hours is measured as a little more or less.
+  const step = Math.abs(ms) < 600_000 ? 1000 : 60_000;
+  return `${duration(Math.round(Math.abs(ms) / step) * step)} ${ms > 0 ? "ahead" : "behind"}`;
 }
 
 function buttons(node) {

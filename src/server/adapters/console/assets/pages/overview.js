@@ -33,8 +33,12 @@ import { nodeTiles, shownNodes } from "./node-tiles.js";
 
 /** The rows of a card. Its own page has the rest. */
 const ROWS = 5;
+const ALARMS_MAX = 100;
 
-/** What `watchDetails` has read. It outlives a visit, so that the page is complete at once. */
+/**
+ * What `watchDetails` has read. It outlives a visit, so that the page is complete at once. `unread` has the
+ * error of each part that has failed, once all were tried.
+ */
 const known = {};
 
 function headline({ totals }) {
@@ -74,11 +78,12 @@ function alarmsCard() {
   const calm = h(
     "li",
     {},
-    note("good", h("strong", {}, "No alarms"), detail("Nothing needs attention.")),
+    known.unread ? note("good", h("strong", {}, "No alarms"), detail("Nothing needs attention.")) : loading(),
   );
   return card(
     { title: "Alarms", aside: all.length > 0 && muted(count(all.length)) },
-    h("ul", { class: "alarms" }, all.length > 0 ? all.slice(0, 100).map(item) : calm),
+    h("ul", { class: "alarms" }, all.length > 0 ? all.slice(0, ALARMS_MAX).map(item) : calm),
+    all.length > ALARMS_MAX && h("footer", {}, detail(`${count(all.length - ALARMS_MAX)} more are not shown.`)),
   );
 }
 
@@ -189,9 +194,17 @@ function watchDetails(signal) {
     }),
   };
   async function readAll() {
+    const unread = {};
     for (const [name, read] of Object.entries(readers)) {
-      if (!signal.aborted) known[name] = await read().catch(() => known[name]);
+      try {
+        known[name] = await read();
+      } catch (error) {
+        // No alarm comes from the activity, or from what the user may not see.
+        if (name !== "activity" && error.status !== 403) unread[name] = error;
+      }
+      if (signal.aborted) return;
     }
+    known.unread = unread;
   }
   poll(readAll, { everyMs: 1500, signal });
 }
