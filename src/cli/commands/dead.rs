@@ -257,7 +257,8 @@ async fn apply_to_named(
     }
     let mut done: Option<DeadLettersDone> = None;
     let mut part = SeqRanges::new();
-    for seq in named.iter().flat_map(|range| range.first..=range.last) {
+    let seqs = named.iter().flat_map(|range| range.first..=range.last);
+    for seq in seqs.filter(|seq| action.includes(*seq)) {
         part.insert(seq);
         if part.count() == limits::DEAD_LETTERS_PER_COMMAND_MAX {
             add(
@@ -269,7 +270,22 @@ async fn apply_to_named(
     if !part.is_empty() || done.is_none() {
         add(&mut done, action.apply_to(admin, channel, &part).await?.value);
     }
-    Ok(done.unwrap_or_else(|| DeadLettersDone::new(channel.clone())))
+    let mut done = done.unwrap_or_else(|| DeadLettersDone::new(channel.clone()));
+    if let LetterAction::Drop { through } = action {
+        // These did not exist when the question was asked.
+        for later in named.iter().filter(|range| range.last > through) {
+            let letters = SeqRange { first: later.first.max(through + 1), last: later.last };
+            let result = DeadLetterResult::Unknown;
+            done.add(DeadLetterOutcome {
+                result,
+                letters,
+                channel: None,
+                first_seq: None,
+                error: None,
+            });
+        }
+    }
+    Ok(done)
 }
 
 fn add(done: &mut Option<DeadLettersDone>, more: DeadLettersDone) {

@@ -21,7 +21,7 @@ use crate::types::limits::{
     DEAD_LETTER_SUFFIX, DEAD_LETTERS_PER_COMMAND_MAX as PAGE_MAX, FRAME_BYTES_MAX,
 };
 use crate::types::{Code, EventBytes, Name, Rejection, Seq, SeqRanges, Start};
-use crate::wire::admin::{Answer, DeadLetterFilter, DeadLetterReport, EventQuery};
+use crate::wire::admin::{Answer, DeadLetterFilter, DeadLetterReport, DeadLettersDone, EventQuery};
 
 /// The length of a list, unless the request says so.
 const PAGE: u64 = 100;
@@ -138,6 +138,9 @@ struct ReplayRequest {
     reason: Option<String>,
     /// Offer the events to all proxies, not only to the one that failed with each.
     to_all: Option<bool>,
+    /// Leave the dead letters with a higher sequence, such as those that came after you looked, and the jobs
+    /// that wait for room.
+    through: Option<u64>,
 }
 
 /// Publish dead letters again on their channel
@@ -153,7 +156,54 @@ async fn replay_dead_letters(
 ) -> Reply {
     let action = LetterAction::Replay { to_all: body.to_all.unwrap_or(false) };
     let filter = DeadLetterFilter::new(body.proxy, body.reason);
-    apply(action, &caller.admin(), &channel, body.seqs, body.all, &filter).await
+    let (admin, mut seqs) = (caller.admin(), body.seqs);
+    if let Some(through) = body.through {
+        if let Some(seqs) = &mut seqs {
+            seqs.retain(|seq| *seq <= through);
+        } else if body.all.unwrap_or(false) || !filter.is_empty() {
+            return replay_through(action, &admin, &channel, &filter, through).await;
+        }
+    }
+    apply(action, &admin, &channel, seqs, body.all, &filter).await
+}
+
+/// Replays the letters up to `through` that match. It ends at a full channel.
+async fn replay_through(
+    action: LetterAction,
+    admin: &Admin,
+    channel: &Name,
+    filter: &DeadLetterFilter,
+    through: Seq,
+) -> Reply {
+    let (head, mut found) = split(find_letters(admin, channel, filter, 0, PAGE_MAX as u32).await?);
+    let mut done = DeadLettersDone::new(found.list.ledger.dead_channel.clone());
+    loop {
+        found.list.letters.retain(|letter| letter.seq <= through);
+        let Some(last) = found.list.letters.last().map(|letter| letter.seq) else { break };
+        let letters: SeqRanges = found.list.letters.iter().map(|letter| letter.seq).collect();
+        let taken = action.apply_to(admin, channel, &letters).await;
+        let outcomes = taken.map_err(|error| stopped((error, done.replayed)))?.value.outcomes;
+        let is_full = outcomes
+            .iter()
+            .any(|outcome| outcome.error.as_ref().is_some_and(|error| error.code.retryable()));
+        outcomes.into_iter().for_each(|outcome| done.add(outcome));
+        if is_full {
+            break;
+        }
+        let more = find_letters(admin, channel, filter, last + 1, PAGE_MAX as u32).await;
+        found = more.map_err(|error| stopped((error, done.replayed)))?.value;
+    }
+    ok(&with(&head, LettersTaken::from(done)))
+}
+
+/// The error of a request that has already taken `count` letters.
+fn stopped((error, count): (AdminError, u64)) -> AdminError {
+    match count {
+        0 => error,
+        _ => AdminError::Unknown {
+            reason: format!("the request stopped after {count} dead letters: {error}"),
+        },
+    }
 }
 
 /// Either `seqs`, or any of `all`, `proxy` and `reason`.
@@ -208,15 +258,7 @@ async fn apply(
             let letters: SeqRanges = seqs.into_iter().filter(|seq| action.includes(*seq)).collect();
             ok(&action.apply_to(admin, channel, &letters).await?)
         }
-        (None, true) => {
-            let stopped = |(error, count)| match count {
-                0 => error,
-                _ => AdminError::Unknown {
-                    reason: format!("the request stopped after {count} dead letters: {error}"),
-                },
-            };
-            ok(&action.apply_to_all(admin, channel, filter).await.map_err(stopped)?)
-        }
+        (None, true) => ok(&action.apply_to_all(admin, channel, filter).await.map_err(stopped)?),
         _ => Err(ApiError::malformed("the body needs either `seqs` or `all`").hint(hint)),
     }
 }
