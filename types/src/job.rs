@@ -69,6 +69,9 @@ pub struct JobReport {
     /// Its worker has finished it, but a full channel has refused the events that it publishes.
     #[serde(default)]
     pub waits_for_room: bool,
+    /// It has run for long without reporting progress, so its proxy is stuck.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stuck: bool,
     /// The beginning of what a running job has last reported to the channel `CHANNEL.results`. It needs
     /// `identify`, and the right to read that channel.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -195,6 +198,9 @@ pub struct ProxyActivity {
     pub oldest_due_ms: u64,
     /// Milliseconds for which the longest running job has run; 0 if none runs.
     pub longest_running_ms: u64,
+    /// The same among the jobs that are stuck, if there is one. Older jobs may report progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stuck_ms: Option<u64>,
     /// Whether its filter needs a name that none of the many events that it has judged has had.
     #[serde(default)]
     pub filter_lacks_name: bool,

@@ -178,7 +178,7 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
             } else {
                 seconds(job.age_ms)
             },
-            job.running_ms.map_or("-".into(), seconds),
+            job.running_ms.map_or("-".into(), seconds) + if job.stuck { " (stuck)" } else { "" },
             // `job.attempts` also counts snoozes and releases, which use up no attempt.
             match job.state {
                 JobState::Finished => "-".into(),

@@ -67,6 +67,18 @@ impl RecentWork {
         self.progress.get(&job).is_some_and(|at| *at >= since && now.millis_since(*at) <= ms)
     }
 
+    /// Whether a job that began at `since` has run for too long without progress.
+    pub(super) fn is_stuck(
+        &self,
+        job: (ProxyId, Seq),
+        since: Timestamp,
+        ack_wait_ms: u64,
+        now: Timestamp,
+    ) -> bool {
+        is_too_long(now.millis_since(since), ack_wait_ms)
+            && !self.has_progress(job, since, PROGRESS_MS, now)
+    }
+
     fn prune(&mut self, now: Timestamp) {
         if now.millis_since(self.pruned) > RECENT_MS {
             self.pruned = now;
@@ -75,6 +87,10 @@ impl RecentWork {
             self.progress.retain(|_, at| now.millis_since(*at) <= PROGRESS_MS);
         }
     }
+}
+
+fn is_too_long(silent_ms: u64, ack_wait_ms: u64) -> bool {
+    silent_ms > RECENT_MS.max(ack_wait_ms)
 }
 
 /// What a condition follows from.
@@ -114,7 +130,7 @@ impl Facts {
         // A second attempt that is running may well succeed.
         let all_failed = running == 0 && self.failed >= self.due.max(1);
         let unattended_ms = oldest_due_ms.min(self.since_work_ms);
-        if self.longest_silent_ms > RECENT_MS.max(self.ack_wait_ms) {
+        if is_too_long(self.longest_silent_ms, self.ack_wait_ms) {
             ProxyCondition::Stuck
         } else if failed_last
             || all_failed
@@ -189,6 +205,8 @@ impl Dispatcher {
         facts.activity.waiting = facts.due.saturating_sub(running + retrying);
         facts.activity.workers = workers.len() as u64;
         facts.activity.longest_running_ms = now.millis_since(earliest);
+        facts.activity.stuck_ms =
+            Some(facts.longest_silent_ms).filter(|ms| is_too_long(*ms, facts.ack_wait_ms));
         facts.activity.filter_lacks_name = self.lacking_name(view, proxy).is_some();
         facts.activity.filter_discards = self.filter_discards(view, proxy);
         facts.activity.lacks_type = view.lacks_type(proxy);

@@ -126,6 +126,8 @@ impl Dispatcher {
             match entry.state {
                 State::InFlight { since, due, .. } => {
                     job.running_ms = Some(now.millis_since(since));
+                    let ack_wait_ms = definition.service.ack_wait_ms;
+                    job.stuck = self.recent_work.is_stuck((proxy, seq), since, ack_wait_ms, now);
                     job.lease_ends_us = Some(due.0);
                 }
                 State::Delayed { until } => job.next_try_us = Some(until.0),

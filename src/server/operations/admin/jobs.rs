@@ -3,11 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use aqueduct_client::unstable::results;
+
 use super::context::{AdminContext, after_change};
 use super::rejections::no_longer_leader;
 use crate::core::access::{Need, Principal};
 use crate::core::dispatch::Dispatcher;
-use crate::core::machine::{Channel, Command, Machine, Proxy, RecordedOutcome, StackTrace};
+use crate::core::machine::{
+    Channel, Command, Machine, Proxy, RecordedOutcome, StackTrace, SubjectKey,
+};
 use crate::types::{
     Code, JobPage, JobQuery, JobReport, JobState, Name, Outcome, ProxyId, Rejection, Seq, SeqRange,
     SeqRanges, Tenure, Timestamp, advice, limits,
@@ -31,10 +35,10 @@ impl AdminContext {
         query: JobQuery,
     ) -> Result<JobPage, Rejection> {
         let id = self.read_proxy(channel, name, |_, _, proxy| Ok(proxy.id()))?;
-        let page = self
-            .delivery()
-            .with_dispatcher(move |dispatcher, state, now| dispatcher.jobs(state, id, query, now));
-        let mut page = page.await.ok_or_else(no_longer_leader)?.ok_or_else(|| {
+        let page = self.delivery().with_dispatcher(move |dispatcher, state, now| {
+            Some((dispatcher.jobs(state, id, query, now)?, now))
+        });
+        let (mut page, listed) = page.await.ok_or_else(no_longer_leader)?.ok_or_else(|| {
             let message = format!("proxy '{name}' was removed or moved during the request");
             Rejection::new(Code::UnknownProxy, message).hint("try again")
         })?;
@@ -70,6 +74,14 @@ impl AdminContext {
                 job.identity = identities.remove(&job.seq).unwrap_or_default();
             }
             self.add_progress(principal, channel, &mut page.jobs).await;
+            self.replica().read(|machine| {
+                for job in page.jobs.iter_mut().filter(|job| job.progress.is_some()) {
+                    if progress_age_ms(machine, channel, job, listed) > job.running_ms {
+                        // An earlier attempt has reported it.
+                        (job.progress, job.progress_percent) = (None, None);
+                    }
+                }
+            });
         }
         Ok(page)
     }
@@ -234,6 +246,19 @@ impl AdminContext {
             }
         }
     }
+}
+
+/// How long before `now` a job has last reported progress.
+fn progress_age_ms(
+    machine: &Machine,
+    channel: &Name,
+    job: &JobReport,
+    now: Timestamp,
+) -> Option<u64> {
+    let reports = machine.channel_by_name(&results::channel_of(channel)?)?;
+    let id = job.identity.id.clone().unwrap_or_else(|| job.seq.to_string());
+    let seq = reports.last_of_subject(SubjectKey::of(&results::progress_subject(&id)))?;
+    Some(now.millis_since(reports.slot(seq)?.accepted))
 }
 
 fn add_finished(
