@@ -110,14 +110,14 @@ browserTest("a publisher cancels jobs, and is told whether each ran, waited or h
   assert.equal(await tab.find("button", "Give up").count(), 0);
   await cancel(1);
   await tab.answer("Cancel job");
-  await tab.page.getByText("Job 1 was running, and is cancelled.").waitFor();
+  await tab.page.getByText("Job same (sequence 1) was running, and is cancelled.").waitFor();
   await cancel(2);
   await tab.answer("Cancel job");
-  await tab.page.getByText("Job 2 was waiting, and is cancelled.").waitFor();
+  await tab.page.getByText("Job same (sequence 2) was waiting, and is cancelled.").waitFor();
   await cancel(3);
   await api("POST", `${proxy}/settle`, { ack: [last.token] });
   await tab.answer("Cancel job");
-  await tab.page.getByText("Job 3 had already ended, so nothing was cancelled.").waitFor();
+  await tab.page.getByText("Job same (sequence 3) had already ended, so nothing was cancelled.").waitFor();
   await tab.page.getByText("No jobs").waitFor();
 });
 
@@ -224,7 +224,7 @@ browserTest("only the dead letters with a chosen reason are dropped", async (ope
   await tab.answer("Select", { Proxy: "mail", Reason: "address" });
   await until(() => tab.keys("Dead letters"), ["2"]);
   await tab.find("button", "Drop selected").click();
-  await tab.answer("Drop");
+  await tab.confirm("Drop", "1 dead letter will be dropped");
   const reasons = async () => (await api("GET", "channels/sorted/dead-letters")).letters.map((l) => l.reason);
   await until(reasons, ["terminated by consumer: timeout"]);
 });
@@ -236,7 +236,7 @@ browserTest("drop all keeps a dead letter that came after its count", async (ope
   await giveUp();
   const tab = await open("channels/counted/dead-letters");
   await tab.find("button", "Drop all").click();
-  await tab.find("dialog").getByText("Drop 1 dead letter of counted?").waitFor();
+  await tab.find("dialog").getByText("1 dead letter will be dropped.").waitFor();
   await giveUp();
   await until(seqs, [1, 2]);
   await tab.answer("Drop");

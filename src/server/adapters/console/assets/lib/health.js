@@ -19,11 +19,12 @@ export function nodeTone({ role, state }) {
 
 /** `{tone, text}` for the `activity` of a proxy that is stuck, failing or abandoned; otherwise null. */
 export function proxyTrouble(activity = {}) {
-  const { condition, longest_running_ms, failed_attempts, oldest_due_ms, waiting_for_room } = activity;
+  const { condition, stuck_ms, failed_attempts, oldest_due_ms, waiting_for_room } = activity;
   switch (condition) {
     case "stuck":
       if (waiting_for_room > 0) return { tone: "bad", text: "finished jobs wait for room in a full channel" };
-      return { tone: "bad", text: `a job has run for ${duration(longest_running_ms)}` };
+      // A leader of an earlier release does not say for how long.
+      return { tone: "bad", text: `a job has run for ${stuck_ms ? duration(stuck_ms) : "too long"}` };
     case "failing":
       if (activity.filter_lacks_name) return { tone: "bad", text: "its filter does not find a name that it reads" };
       if (activity.lacks_type) return { tone: "bad", text: "one of its types may be mistyped" };

@@ -3,18 +3,17 @@
 import { api, path } from "../lib/api.js";
 import { getWithEvents } from "../lib/events.js";
 import { ago, bytes, clock, count, plural, visible } from "../lib/format.js";
-import { may, mayOpenDeadLetters } from "../lib/rights.js";
+import { deadLettersOf, may, mayOpenDeadLetters } from "../lib/rights.js";
 import { go } from "../lib/route.js";
 import { ask } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { eventView, part } from "../ui/event-view.js";
 import { checkbox, textField } from "../ui/fields.js";
 import { live } from "../ui/live.js";
-import { actions, button, card, chips, detail, empty, errorText, facts, link, muted } from "../ui/parts.js";
+import { actions, button, card, chips, detail, empty, facts, link, muted } from "../ui/parts.js";
 import { sidePanel } from "../ui/side-panel.js";
 import { PAGE_ROWS, pageLink, rowLink, table, tableFoot, wholeNumber } from "../ui/table.js";
-import { toast } from "../ui/toast.js";
-import { identity, idSearch } from "./identity.js";
+import { identity, idSearch, nameOf } from "./identity.js";
 import { readStackTrace, stackTraceView } from "./stack-trace.js";
 
 export const lettersPath = (channel) => path`channels/${channel}/dead-letters`;
@@ -35,54 +34,56 @@ function summary(done, verb, key) {
   return [text, ...notes.filter(Boolean)].join(" ");
 }
 
-/** `which` is `{seqs}`, `{all}` or a selection, and `what` says it in words. */
+/** Counts the letters of a selection. `through` is the last sequence that the count covers. */
+async function countLetters(channel, selection, fate) {
+  // Read before the count, so that the count includes every letter up to it.
+  const { last_seq: through } = await api.get(path`channels/${deadLettersOf(channel)}`);
+  const { matched, spent } = await api.get(lettersPath(channel), { ...selection, max: 1 });
+  const message = `${plural(matched, "dead letter")} will be ${fate}`;
+  const hint = `later ones stay${spent > 0 ? `, and so do the jobs that wait for room: ${count(spent)}` : ""}`;
+  return { warnings: [{ message, hint }], through };
+}
+
+/** The parts of a question that keep its action to the letters that it has named or counted. */
+function bounded(channel, which, fate, send) {
+  if (which.seqs) return { run: (values) => send(which, values) };
+  return {
+    isBounded: true,
+    forecast: async () => [await countLetters(channel, which, fate)],
+    run: (values, _, [{ through }]) => send({ ...which, all: true, through }, values),
+  };
+}
+
+/** `which` is `{seqs}` or a selection, and `what` says it in words. */
 export function replay(channel, which, what, onDone) {
+  async function send(letters, { toAll }) {
+    const done = await api.post(`${lettersPath(channel)}/replay`, { ...letters, to_all: toAll !== undefined });
+    const message = summary(done, "Replayed", "replayed");
+    onDone();
+    return message;
+  }
   ask({
     title: `Replay ${what}?`,
     text: "A replayed event is published again, for the proxy that gave up on it, so its job runs again.",
     fields: checkbox("Offer it to all proxies of the channel", "toAll"),
     verb: "Replay",
-    async run({ toAll }) {
-      const done = await api.post(`${lettersPath(channel)}/replay`, {
-        ...which,
-        to_all: toAll !== undefined,
-      });
-      const message = summary(done, "Replayed", "replayed");
-      onDone();
-      return message;
-    },
+    ...bounded(channel, which, "replayed", send),
   });
 }
 
 function drop(channel, which, what, onDone) {
+  async function send(letters) {
+    const message = summary(await api.post(`${lettersPath(channel)}/drop`, letters), "Dropped", "dropped");
+    onDone();
+    return message;
+  }
   ask({
     title: `Drop ${what}?`,
     text: "A dropped dead letter is deleted, and cannot be replayed.",
     verb: "Drop",
     danger: true,
-    async run() {
-      const message = summary(
-        await api.post(`${lettersPath(channel)}/drop`, which),
-        "Dropped",
-        "dropped",
-      );
-      onDone();
-      return message;
-    },
+    ...bounded(channel, which, "dropped", send),
   });
-}
-
-/** Counts the letters of a selection, and drops none that arrives while the question is open. */
-async function dropCounted(channel, deadChannel, selection, onDone) {
-  try {
-    // Read before the count, so that the count includes every letter up to it.
-    const { last_seq } = await api.get(path`channels/${deadChannel}`);
-    const { matched } = await api.get(lettersPath(channel), { ...selection, max: 1 });
-    const which = { ...selection, all: true, through: last_seq };
-    drop(channel, which, `${plural(matched, "dead letter")} of ${channel}`, onDone);
-  } catch (error) {
-    toast(errorText(error), "bad");
-  }
 }
 
 async function letterDetails(channel, seq, close) {
@@ -95,7 +96,9 @@ async function letterDetails(channel, seq, close) {
   if (letter?.seq !== seq) throw new Error(`there is no dead letter ${seq}`);
 
   const { origin_seq, proxy, proxy_gone } = letter;
-  const target = [channel, { seqs: [seq] }, `dead letter ${seq} of ${channel}`, close];
+  // An event without an id of its own has its sequence as one.
+  const id = letter.event?.id === String(seq) ? null : letter.event?.id;
+  const target = [channel, { seqs: [seq] }, `dead letter ${nameOf({ id, seq })} of ${channel}`, close];
   const origin = `event ${origin_seq}`;
   const canExplain = mayRead && !proxy_gone;
   const trace = canExplain && (await readStackTrace(letter.channel ?? channel, proxy, origin_seq).catch(() => null));
@@ -171,16 +174,14 @@ export function deadLettersTab(channel, { query, signal }) {
 
   function render(page) {
     const scope = isSelected ? "selected" : "all";
-    const target = isSelected
-      ? [channel, selection, `${plural(page.matched, "selected dead letter")} of ${channel}`, close]
-      : [channel, { all: true }, `all dead letters of ${channel}`, close];
+    const target = [channel, selection, `${isSelected ? "the selected" : "all"} dead letters of ${channel}`, close];
     const aside = [
       isSelected && chips(terms.map((term) => term.join(": "))),
       page.kept > 0 && button("Select", () => select(channel, selection), { kind: "small" }),
       page.matched > 0 &&
         may("manage", channel) && [
           button(`Replay ${scope}`, () => replay(...target), { kind: "small" }),
-          button(`Drop ${scope}`, () => dropCounted(channel, page.dead_channel, selection, close), { kind: "small danger" }),
+          button(`Drop ${scope}`, () => drop(...target), { kind: "small danger" }),
         ],
     ];
     const list = table({
@@ -189,8 +190,9 @@ export function deadLettersTab(channel, { query, signal }) {
       key: ({ seq }) => seq,
       isChosen: ({ seq }) => seq === panel.seq,
       none: empty(
-        "No dead letters",
-        "An event becomes a dead letter when a consumer gives up on it, or at max_deliveries.",
+        page.kept > 0 ? "No dead letters here" : "No dead letters",
+        "An event becomes a dead letter when a consumer gives up on it, or at max_deliveries. ",
+        "A proxy with a dead_letter_channel sends its own to that channel.",
       ),
       columns: [
         ["Letter", ({ seq }) => rowLink(seq, panel.choose), "tight"],

@@ -15,6 +15,9 @@ export function identity({ id, type, key }) {
   return [id ? h("span", {}, visible(id)) : muted("–"), more && detail(visible(more))];
 }
 
+/** What a question calls a job or a dead letter. Several may have one id, so the sequence follows it. */
+export const nameOf = ({ id, seq }) => (id ? `${visible(id)} (sequence ${seq})` : String(seq));
+
 function pendingAddress(channel, proxy, { phase, seq }) {
   if (!["waiting", "delayed", "running", "retrying"].includes(phase)) return null;
   return href(["channels", channel, "proxies", proxy], { state: phase, from: seq, seq });

@@ -7,10 +7,10 @@ import { go } from "../lib/route.js";
 import { ask } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { textField } from "../ui/fields.js";
-import { actions, badge, button, card, detail, empty, link, meter, muted, segmented } from "../ui/parts.js";
+import { actions, badge, button, card, detail, empty, link, meter, muted, note, padded, segmented } from "../ui/parts.js";
 import { PAGE_ROWS, pageLink, table, tableFoot, wholeNumber } from "../ui/table.js";
 import { lettersPath, replay } from "./dead-letters.js";
-import { identity } from "./identity.js";
+import { identity, nameOf } from "./identity.js";
 import { proxyPath } from "./proxy-actions.js";
 import { showFailure } from "./stack-trace.js";
 
@@ -25,9 +25,14 @@ const CANCELLED = {
 
 const chosenState = (query) => (STATES.includes(query.state) ? query.state : "");
 
+const isOrdinary = (channel) => channel !== SYSTEM_CHANNEL && !isDeadLetterChannel(channel);
+
+/** The proxy's `dead_letter_channel`, if it has one. */
+const letterChannelOf = ({ properties }) => properties.find(({ property }) => property === "dead_letter_channel")?.own;
+
 /** Null for a user that may not list them. */
 async function readLetters({ channel, name }, from, max) {
-  if (channel === SYSTEM_CHANNEL || isDeadLetterChannel(channel)) return null;
+  if (!isOrdinary(channel)) return null;
   if (!mayConsumeProxy(channel, name) && !may("manage", channel)) return null;
   return api.get(lettersPath(channel), { proxy: name, from, max });
 }
@@ -50,7 +55,7 @@ export async function readJobs(proxy, query) {
   return { ...page, dead };
 }
 
-const named = ({ channel, name }, seq) => `job ${seq} of ${channel}/${name}`;
+const named = ({ channel, name }, job) => `job ${nameOf(job)} of ${channel}/${name}`;
 
 /** The node answers 200 even if it has refused the job. */
 async function change({ channel, name }, action, body) {
@@ -59,44 +64,56 @@ async function change({ channel, name }, action, body) {
   if (error) throw Object.assign(new Error(error.message), { hint: error.hint });
 }
 
-function retry(proxy, { seq, state }) {
+/** The forecast of an action that ends the job's attempt. One may begin while the question is open. */
+function endedAttempt({ channel, name }, seq, message) {
+  return async () => {
+    const { jobs } = await api.get(`${proxyPath(channel, name)}/jobs`, { state: "running", from: seq, max: 1 });
+    if (jobs[0]?.seq !== seq) return [];
+    return [{ warnings: [{ message, hint: NOT_STOPPED }], losses: [{ kind: "attempt", name: jobs[0].attempts }] }];
+  };
+}
+
+function retry(proxy, job) {
+  const { seq } = job;
   ask({
-    title: `Retry ${named(proxy, seq)} now?`,
-    text:
-      state === "running"
-        ? `Its lease ends, and the next free worker gets it, so it may run twice. ${NOT_STOPPED}`
-        : "Its wait ends, and the next free worker gets it.",
+    title: `Retry ${named(proxy, job)} now?`,
+    text: "The next free worker gets it.",
     verb: "Retry",
+    forecast: endedAttempt(proxy, seq, "it is running, and its lease ends, so it may run twice"),
     async run() {
       await change(proxy, "retry", { seqs: [seq] });
-      return `Job ${seq} goes to the next free worker.`;
+      return `Job ${nameOf(job)} goes to the next free worker.`;
     },
   });
 }
 
-function start(proxy, { seq }) {
+function start(proxy, job) {
   ask({
-    title: `Start ${named(proxy, seq)} now?`,
+    title: `Start ${named(proxy, job)} now?`,
     text: "The event becomes due for all consumers of the channel.",
     verb: "Start",
     async run() {
-      await change(proxy, "start", { seqs: [seq] });
-      return `Job ${seq} is due.`;
+      await change(proxy, "start", { seqs: [job.seq] });
+      return `Job ${nameOf(job)} is due.`;
     },
   });
 }
 
-function giveUp(proxy, { seq, state }) {
-  const text = "It becomes a dead letter with its last error, and can be replayed from there.";
+function giveUp(proxy, job) {
+  const { seq } = job;
+  const target = letterChannelOf(proxy);
   ask({
-    title: `Give up ${named(proxy, seq)}?`,
-    text: state === "running" ? `${text} ${NOT_STOPPED}` : text,
+    title: `Give up ${named(proxy, job)}?`,
+    text: target
+      ? `It goes to ${target}, the dead_letter_channel of this proxy, unless that has no proxy or no room.`
+      : "It becomes a dead letter with its last error, and can be replayed from there.",
+    forecast: endedAttempt(proxy, seq, "it is running, and its lease ends"),
     fields: textField("Reason", "reason", { help: "Optional. It is kept with the dead letter." }),
     verb: "Give up",
     danger: true,
     async run({ reason }) {
       await change(proxy, "give-up", { seqs: [seq], reason: reason || undefined });
-      return `Job ${seq} is a dead letter.`;
+      return `Job ${nameOf(job)} is a dead letter.`;
     },
   });
 }
@@ -106,7 +123,7 @@ const hasWholeId = ({ id }) => Boolean(id) && !id.endsWith("…");
 
 /** A sequence needs `manage`, and so does the proxy of a bridge. Only a user that may read a job sees its id. */
 function mayCancel({ channel, name }, job) {
-  if (channel === SYSTEM_CHANNEL || isDeadLetterChannel(channel)) return false;
+  if (!isOrdinary(channel)) return false;
   return may("manage", channel) || (may("publish", channel) && hasWholeId(job) && !name.startsWith("bridge."));
 }
 
@@ -115,7 +132,7 @@ function cancel({ channel, name }, job) {
   const text = "It is skipped: it is not delivered again, and does not become a dead letter.";
   const handler = "Its handler is told only if the worker has the option interrupt, as those of a queue have.";
   ask({
-    title: `Cancel ${named({ channel, name }, seq)}?`,
+    title: `Cancel ${named({ channel, name }, job)}?`,
     text: state === "running" ? `${text} ${handler}` : text,
     verb: "Cancel job",
     dismiss: "Keep job",
@@ -124,13 +141,14 @@ function cancel({ channel, name }, job) {
       // An id alone would cancel all pending jobs that have it.
       const chosen = hasWholeId(job) ? { id, seq } : { seqs: [seq] };
       const { jobs } = await api.post(`${proxyPath(channel, name)}/jobs/cancel`, chosen);
-      return `Job ${seq} ${CANCELLED[jobs[0]?.was ?? "ended"]}.`;
+      return `Job ${nameOf(job)} ${CANCELLED[jobs[0]?.was ?? "ended"]}.`;
     },
   });
 }
 
-function jobState({ state, running_ms, next_try_us, waits_for_room }) {
+function jobState({ state, running_ms, next_try_us, waits_for_room, stuck }) {
   if (waits_for_room) return [badge(state, "warn"), detail("its output channel is full")];
+  if (stuck) return [badge("stuck", "bad"), detail(`running for ${duration(running_ms)}`)];
   if (state === "spent") return [badge(state, "bad"), detail("waits for room among the dead letters")];
   if (state === "waiting" || state === "finished") return badge(state, TONES[state]);
   const waitMs = (next_try_us ?? 0) / 1000 - Date.now();
@@ -140,14 +158,14 @@ function jobState({ state, running_ms, next_try_us, waits_for_room }) {
 
 const userText = (text) => (text === null ? muted("–") : visible(text));
 
-function failure(proxy, seq, error) {
-  const show = () => showFailure(proxy, seq, error);
-  return [h("div", {}, visible(error)), button("Stack trace", show, { kind: "quiet small", about: `job ${seq}` })];
+function failure(proxy, job, error) {
+  const show = () => showFailure(proxy, job, error);
+  return [h("div", {}, visible(error)), button("Stack trace", show, { kind: "quiet small", about: `job ${job.seq}` })];
 }
 
-function lastError(proxy, { seq, last_error, suspect }) {
+function lastError(proxy, { id, seq, last_error, suspect }) {
   if (last_error === null) return muted("–");
-  return [failure(proxy, seq, last_error), suspect && detail(badge("may kill its workers", "bad"))];
+  return [failure(proxy, { id, seq }, last_error), suspect && detail(badge("may kill its workers", "bad"))];
 }
 
 function about(job) {
@@ -203,44 +221,60 @@ function jobTable(proxy, jobs, query) {
   });
 }
 
-function deadTable(proxy, letters) {
+function deadTable(proxy, letters, from) {
   const { channel, name } = proxy;
   const mayRead = mayConsumeProxy(channel, name);
-  const replayButton = ({ seq, origin_seq }) => {
-    const onclick = () => replay(channel, { seqs: [seq] }, named(proxy, origin_seq), () => {});
+  const replayButton = ({ id, seq, origin_seq }) => {
+    const onclick = () => replay(channel, { seqs: [seq] }, named(proxy, { id, seq: origin_seq }), () => {});
     return button("Replay", onclick, { kind: "quiet small", about: `job ${origin_seq}` });
   };
   return table({
     label: "Jobs",
     rows: letters,
     key: ({ seq }) => `dead ${seq}`,
-    none: empty("No jobs", "No job of this proxy is a dead letter."),
+    none: empty("No jobs", `No job of this proxy is a dead letter${from > 0 ? " from here on" : ""}.`),
     columns: [
       ["Job", ({ seq, origin_seq }) => link(origin_seq, ["channels", channel, "dead-letters"], { from: seq, seq }), "tight"],
       mayRead && ["Id", identity, "wrapped"],
       ["Given up", ({ age_ms }) => muted(ago(age_ms)), "number"],
       ["Attempts", ({ attempts }) => count(attempts), "number"],
-      mayRead && ["Last error", ({ origin_seq, reason }) => failure(proxy, origin_seq, reason), "wrapped"],
+      mayRead && ["Last error", ({ id, origin_seq: seq, reason }) => failure(proxy, { id, seq }, reason), "wrapped"],
       may("manage", channel) && ["Actions", (letter) => actions(replayButton(letter)), "buttons"],
     ],
   });
+}
+
+/** The dead jobs, or why they are not listed here. */
+function deadJobs(proxy, dead, from) {
+  const target = letterChannelOf(proxy);
+  const elsewhere = target && [
+    "This proxy has a dead_letter_channel, so its dead jobs go to ",
+    link(target, ["channels", target, "events"]),
+    ". They stay here only if that channel has no proxy or no room.",
+  ];
+  if (dead?.letters.length > 0) return [elsewhere && padded(note("warn", elsewhere)), deadTable(proxy, dead.letters)];
+  if (elsewhere) return empty("Dead jobs are in another channel", elsewhere);
+  if (dead) return deadTable(proxy, [], from);
+  if (!isOrdinary(proxy.channel)) return empty("No jobs", "This channel keeps no dead letters.");
+  return empty("Dead jobs are not shown", "You need the consume or the manage right to list them.");
 }
 
 export function jobsCard(proxy, { activity, finished, dead, jobs, next }, query) {
   const { channel, name } = proxy;
   const state = chosenState(query);
   const from = wholeNumber(query.from);
-  const counts = { ...activity, finished, dead: dead?.matched };
+  const counts = { ...activity, finished, dead: letterChannelOf(proxy) ? undefined : dead?.matched };
   if (activity.spent === 0 && state !== "spent") delete counts.spent;
   const known = STATES.filter((state) => counts[state] !== undefined);
   const states = [["", "All pending"], ...known.map((state) => [state, `${count(counts[state])} ${state}`])];
+  if (counts.dead === undefined && isOrdinary(channel)) states.push(["dead", "Dead"]);
   const choose = (state) => go(["channels", channel, "proxies", name], { state });
   const more = state === "dead" ? dead?.next : next;
   const [first, further] = state === "finished" ? ["Newest", "Older"] : ["Oldest", "Newer"];
   const hidesWaiting = state === "" && jobs.filter((job) => job.state === "waiting").length < activity.waiting;
   return card(
     { title: "Jobs", aside: segmented("State", states, state, choose) },
-    state === "dead" ? deadTable(proxy, dead?.letters ?? []) : jobTable(proxy, jobs, query),
+    state === "dead" ? deadJobs(proxy, dead, from) : jobTable(proxy, jobs, query),
     tableFoot(
       plural(activity.failed_attempts, "failed attempt"),
       hidesWaiting && link("All waiting jobs", ["channels", channel, "proxies", name], { state: "waiting" }),

@@ -42,6 +42,26 @@ const NEXT_STEPS = {
   stuck: "If its worker hangs, restart that worker. The job then runs again.",
 };
 
+/** A proxy that works well has these causes for moments, and a note for them would flicker. */
+const PASSING_CAUSES = ["no_events", "evaluation", "settling", "turn"];
+
+/** Whether the explanation says why nothing runs, or why nothing can finish. */
+function isHeldUp({ activity }, explanation) {
+  if (explanation?.cause === "output_full") return true;
+  return explanation?.state === "waiting" && !activity?.running && !PASSING_CAUSES.includes(explanation.cause);
+}
+
+/** The note at the top of the page, if the proxy is in trouble or has a `reason` for running nothing. */
+function troubleNote({ activity, webhook }, reason) {
+  const trouble = proxyTrouble(activity);
+  if (!trouble && !reason) return null;
+  const step = !webhook && NEXT_STEPS[activity?.condition];
+  const content = trouble
+    ? [h("strong", {}, `This proxy is ${activity.condition}: `), `${trouble.text}. `, step, reason && detail(prose(reason))]
+    : [h("strong", {}, activity?.running ? "Nothing can finish. " : "Nothing runs. "), prose(reason)];
+  return h("div", { "data-key": "trouble" }, note(trouble?.tone ?? "warn", content));
+}
+
 function buttons(proxy) {
   return [
     button(proxy.suspended ? "Resume" : "Suspend", () => toggleSuspension(proxy), {
@@ -137,21 +157,15 @@ export function proxyPage(channel, name, { query, signal }) {
 
   function render({ proxy, explanation, jobs }) {
     patch(controls, may("manage", channel) && buttons(proxy));
-    const trouble = proxyTrouble(proxy.activity);
-    const step = !proxy.webhook && NEXT_STEPS[proxy.activity?.condition];
+    const isAtTop = isHeldUp(proxy, explanation);
     return [
-      trouble &&
-        h(
-          "div",
-          { "data-key": "trouble" },
-          note(trouble.tone, h("strong", {}, `This proxy is ${proxy.activity.condition}: `), `${trouble.text}. `, step),
-        ),
+      troubleNote(proxy, isAtTop && explanation.reason),
       jobs && jobsCard(proxy, jobs, query),
       card(
         { title: "Ledger", aside: muted(`${plural(proxy.offered, "event")} offered`) },
         padded(ledgerBar(proxy), ledgerCounts(proxy)),
       ),
-      h("div", { class: "columns" }, deliveryCard(proxy, explanation), subscriptionCard(proxy)),
+      h("div", { class: "columns" }, deliveryCard(proxy, !isAtTop && explanation), subscriptionCard(proxy)),
       qosCard(proxy, showsAll, toggle),
     ];
   }
