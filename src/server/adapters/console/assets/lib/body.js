@@ -1,8 +1,11 @@
 // The body of an event, from an answer that `parseWithRawData` has read.
 
-import { visible } from "./format.js";
+import { cut, visible } from "./format.js";
 
 const PREVIEW_CHARACTERS = 160;
+const PREVIEW_BYTES = 64;
+/** So much base64 has more than a preview shows, so that a longer body is always marked as cut. */
+const PREVIEW_BASE64 = 8 * PREVIEW_CHARACTERS;
 const HEX_COLUMNS = 16;
 
 function fromBase64(text) {
@@ -45,10 +48,11 @@ function beginningAsText(bytes) {
 
 /** The beginning of the body, for one line of a table. A body without a media type may be text. */
 export function preview(event) {
-  if (!event.data_base64) return visible(dataText(event).slice(0, PREVIEW_CHARACTERS));
-  const bytes = fromBase64(event.data_base64.slice(0, PREVIEW_CHARACTERS));
+  if (!event.data_base64) return visible(cut(dataText(event), PREVIEW_CHARACTERS));
+  const bytes = fromBase64(event.data_base64.slice(0, PREVIEW_BASE64));
   const text = beginningAsText(bytes);
-  return text === null ? hexBytes(bytes) : visible(text);
+  if (text !== null) return visible(cut(text, PREVIEW_CHARACTERS));
+  return hexBytes(bytes.subarray(0, PREVIEW_BYTES)) + (bytes.length > PREVIEW_BYTES ? " …" : "");
 }
 
 export function hexDump(bytes) {

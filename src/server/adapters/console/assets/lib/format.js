@@ -33,10 +33,16 @@ const SIZE_UNITS = [
   ["B", 1],
 ];
 
-/** A duration, rounded down to its largest unit. */
+/** A duration, rounded down to its two largest units. Below a minute it has one, and below 10 s also tenths. */
 export function duration(ms) {
-  const [unit, size] = TIME_UNITS.find(([, size]) => ms >= size) ?? ["s", 1000];
-  return `${Math.floor(Math.max(ms, 0) / size)} ${unit}`;
+  if (!Number.isFinite(ms)) return "unknown";
+  if (ms < 1) return "0 s";
+  if (ms < 1000) return `${Math.floor(ms)} ms`;
+  if (ms < 10_000) return `${Math.floor(ms / 100) / 10} s`;
+  if (ms < 60_000) return `${Math.floor(ms / 1000)} s`;
+  const [[unit, size], [smallUnit, smallSize]] = TIME_UNITS.filter(([, size]) => ms >= size);
+  const rest = Math.floor((ms % size) / smallSize);
+  return `${count(Math.floor(ms / size))} ${unit}${rest > 0 ? ` ${rest} ${smallUnit}` : ""}`;
 }
 
 export const ago = (ms) => (ms < 1000 ? "just now" : `${duration(ms)} ago`);
@@ -50,13 +56,14 @@ export function exact(value, unit) {
   return `${count(value / size)} ${name}`;
 }
 
-/** The local time of day, with the date unless it is today. */
+/** The local time of day, with the date unless it is today, and with the year unless it is this one. */
 export function clock(ms) {
   const date = new Date(ms);
   if (Number.isNaN(date.getTime())) return "";
   const time = date.toLocaleTimeString("en-GB");
   if (date.toDateString() === new Date().toDateString()) return time;
-  return `${date.toLocaleDateString("en", { month: "short", day: "numeric" })}, ${time}`;
+  const year = date.getFullYear() === new Date().getFullYear() ? undefined : "numeric";
+  return `${date.toLocaleDateString("en", { year, month: "short", day: "numeric" })}, ${time}`;
 }
 
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
@@ -70,6 +77,15 @@ export function sentence(text) {
 export function visible(text) {
   const hidden = /[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ufeff]/g;
   return text.replace(hidden, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
+const characters = new Intl.Segmenter();
+
+/** The text, or at most `max` code units of it and an ellipsis. It is cut only between whole characters. */
+export function cut(text, max) {
+  if (text.length <= max) return text;
+  // Two more units tell whether the last character goes on.
+  return `${text.slice(0, characters.segment(text.slice(0, max + 2)).containing(max).index)}…`;
 }
 
 /** Type patterns as they are typed: without the prefix that stands for any domain. */

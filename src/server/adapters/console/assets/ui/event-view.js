@@ -1,7 +1,7 @@
 // One event: its attributes, and its body as JSON, text or hex.
 
 import { bodyBytes, hexDump, strictText } from "../lib/body.js";
-import { bytes as size, visible } from "../lib/format.js";
+import { bytes as size, cut, visible } from "../lib/format.js";
 import { indented, isJson } from "../lib/json.js";
 import { currentRoute, remember } from "../lib/route.js";
 import { h, patch } from "./dom.js";
@@ -29,10 +29,10 @@ function highlighted(json) {
   const pieces = [];
   let length = 0;
   for (const [kind, text] of indented(json)) {
-    const shown = visible(text.slice(0, SHOWN_BYTES));
+    if (length > SHOWN_BYTES) return [...pieces, "…"];
+    const shown = visible(cut(text, SHOWN_BYTES));
     pieces.push(kind ? h("span", { class: `json-${kind}` }, shown) : shown);
     length += text.trim().length;
-    if (length > SHOWN_BYTES) break;
   }
   return pieces;
 }
@@ -45,13 +45,13 @@ function download(bytes, name) {
 
 function body(listed) {
   const bytes = bodyBytes(listed);
-  const head = bytes.subarray(0, SHOWN_BYTES);
+  const isCut = bytes.length > SHOWN_BYTES;
   const text = strictText(bytes);
   const hasJson = text !== null && isJson(text);
   const content = {
     json: () => (hasJson ? highlighted(text) : muted("This body is not JSON.")),
-    text: () => visible(new TextDecoder("utf-8", { ignoreBOM: true }).decode(head)),
-    hex: () => hexDump(head),
+    text: () => visible(cut(text ?? new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes), SHOWN_BYTES)),
+    hex: () => [hexDump(bytes.subarray(0, SHOWN_BYTES)), isCut && "\n…"],
   };
 
   const element = h("div", { class: "part" });
@@ -78,7 +78,7 @@ function body(listed) {
         { class: `body ${view}`, tabindex: 0 },
         bytes.length > 0 ? content[view]() : muted("The body is empty."),
       ),
-      bytes.length > SHOWN_BYTES && detail(`Only the first ${size(SHOWN_BYTES)} are shown.`),
+      isCut && detail(`A body is shown up to about ${size(SHOWN_BYTES)}. The download has all of it.`),
     );
   }
 
