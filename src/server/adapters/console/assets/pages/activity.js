@@ -96,8 +96,8 @@ export function activityCard(events) {
       none: empty("Nothing yet", "Elections and changes are listed here."),
       columns: [
         ["Time", time, "tight"],
-        ["What happened", summary, "tight"],
-        ["Details", remark, "clipped"],
+        ["What happened", summary, "wrapped"],
+        ["Details", remark, "wrapped"],
       ],
     }),
   );

@@ -1,7 +1,7 @@
 // The table of a channel's events.
 
 import { preview } from "../lib/body.js";
-import { clock, visible } from "../lib/format.js";
+import { clock } from "../lib/format.js";
 import { muted } from "../ui/parts.js";
 import { rowLink, table } from "../ui/table.js";
 
@@ -16,11 +16,11 @@ export function eventRows(events, panel, none) {
     columns: [
       ["Sequence", ({ seq }) => rowLink(seq, panel.choose), "tight"],
       ["Time", ({ accepted_us }) => muted(clock(accepted_us / 1000)), "tight"],
-      ["Type", ({ event }) => visible(event.type.slice(0, 60)), "tight"],
+      ["Type", ({ event }) => event.type, "tight"],
       panel.seq === null &&
         events.some(({ event }) => event.subject) && [
           "Subject",
-          ({ event }) => visible((event.subject ?? "").slice(0, 40)),
+          ({ event }) => event.subject,
           "tight",
         ],
       events.some(({ replay_of }) => replay_of) && [

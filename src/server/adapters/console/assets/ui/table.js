@@ -1,12 +1,21 @@
 // Tables, and the links that page through long ones.
 
-import { count } from "../lib/format.js";
+import { count, cut, visible } from "../lib/format.js";
 import { hrefWith } from "../lib/route.js";
 import { h } from "./dom.js";
 import { muted } from "./parts.js";
 
 /** The rows on one page of a table. */
 export const PAGE_ROWS = 50;
+
+/** More characters than a narrow column shows. */
+const CLAMPED_MAX = 400;
+
+/** A text in a narrow column takes at most a quarter of the width and three lines, and then ends in an ellipsis. */
+function fitted(content, kind) {
+  if (kind !== "tight" || typeof content !== "string" || content === "") return content;
+  return h("span", { class: "clamped" }, visible(cut(content, CLAMPED_MAX)));
+}
 
 /**
  * A column is `[title, cell, kind]`: `cell` makes the content from a row, and `kind` is a class, such
@@ -20,7 +29,7 @@ export function table({ label, columns, rows, key, none, isChosen }) {
     h(
       "tr",
       { "data-key": key(row), "aria-current": isChosen?.(row) && "true" },
-      shown.map(([title, cell, kind]) => h("td", { class: kind, "data-title": title }, cell(row))),
+      shown.map(([title, cell, kind]) => h("td", { class: kind, "data-title": title }, fitted(cell(row), kind))),
     );
   return h(
     "div",
