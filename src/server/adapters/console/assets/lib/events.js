@@ -58,10 +58,27 @@ export async function* searchNewest(channel, { before, filter, max }) {
   } while (found.isSearching);
 }
 
-/** The sequence of the first event from a time on. Null if there is none yet. */
-export async function firstSince(channel, date) {
-  const { events } = await api.get(path`channels/${channel}/events`, { from: date.toISOString(), max: 1 });
-  return events[0]?.seq ?? null;
+/** The sequence of the channel's next event. */
+export async function readEnd(channel) {
+  return (await api.get(path`channels/${channel}/events`, { from: "new", max: 1 })).end;
+}
+
+/**
+ * The `sequences` of the first matching events from a sequence or a time on, at most `max`, and the API's
+ * `warnings`. There is at least one sequence if any such event exists.
+ */
+export async function firstFrom(channel, { from, filter, max, signal }) {
+  const read = (from) => api.get(path`channels/${channel}/events`, { from, filter, max });
+  let page = await read(from);
+  const { end, warnings = [] } = page;
+  while (page.events.length === 0 && page.next < end) {
+    signal.throwIfAborted();
+    const { next } = page;
+    page = await read(next);
+    if (page.next <= next) break;
+  }
+  signal.throwIfAborted();
+  return { sequences: page.events.map(({ seq }) => seq), warnings };
 }
 
 /** The sequences of the retained events with this id, oldest first. */

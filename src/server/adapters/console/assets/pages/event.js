@@ -3,6 +3,7 @@
 import { api, path } from "../lib/api.js";
 import { getWithEvents } from "../lib/events.js";
 import { plural } from "../lib/format.js";
+import { mayView } from "../lib/rights.js";
 import { h } from "../ui/dom.js";
 import { eventView, part } from "../ui/event-view.js";
 import { live } from "../ui/live.js";
@@ -64,5 +65,5 @@ export async function eventDetails(channel, seq, signal, listed) {
     eventView,
     (error) => (listed ? eventView(listed) : padded(errorNote({ message: error.message }))),
   );
-  return [view, part("Outcome by proxy", explanation(channel, seq, signal))];
+  return [view, mayView(channel) && part("Outcome by proxy", explanation(channel, seq, signal))];
 }

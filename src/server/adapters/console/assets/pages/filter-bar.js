@@ -1,12 +1,14 @@
 // Tries a filter on a channel's events, and applies it to a proxy.
 
 import { api, path } from "../lib/api.js";
+import { count } from "../lib/format.js";
 import { may } from "../lib/rights.js";
 import { ask } from "../ui/dialog.js";
-import { h } from "../ui/dom.js";
+import { h, patch } from "../ui/dom.js";
 import { selectField } from "../ui/fields.js";
 import { icon } from "../ui/icons.js";
-import { actions, button, code, errorNote, errorText, note } from "../ui/parts.js";
+import { actions, button, code, errorNote, errorText, link, note } from "../ui/parts.js";
+import { toast } from "../ui/toast.js";
 import { findEvent, findLetter } from "./identity.js";
 import { proxyPath, setFilter } from "./proxy-actions.js";
 
@@ -14,9 +16,26 @@ const PLACEHOLDER = "A filter such as data.total > 100, or the id or sequence of
 
 /** A text without spaces, comparisons and parentheses is first looked for as an id. */
 const BARE_WORD = /^[^\s=<>()]+$/;
+const SEQUENCE = /^\d{1,15}$/;
+/** A text with one of these is more likely a filter with a mistake than an id. */
+const OPERATOR = /[=<>()']/;
 
-function remark(tone, found) {
-  return h("div", { role: "alert" }, note(tone, errorText(found), h("pre", {}, found.pointer)));
+/** What the node says against an expression, or null if it is valid. */
+async function mistakeIn(filter) {
+  const { valid, error } = await api.check("filters/check", { filter });
+  if (valid) return null;
+  return h("div", { role: "alert" }, note("bad", errorText(error), h("pre", {}, error.pointer)));
+}
+
+/** The forecast of a filter names all pending events. That of a purge counts those that do not pass. */
+async function forecastOf(route, filter) {
+  const answer = await api.dryRun("PUT", `${route}/filter`, { filter });
+  if (!answer.losses?.length) return [answer];
+  // If they cannot be counted, the upper limit is still true.
+  const purge = await api.dryRun("POST", `${route}/purge`, { filter: `NOT (${filter})` }).catch(() => null);
+  const [loss] = purge?.losses ?? [];
+  const message = loss?.exact && `the filter rejects ${count(loss.events)} of the events that are pending now`;
+  return [message && { warnings: [{ message }] }, answer];
 }
 
 async function askToApply(channel, filter, chosen) {
@@ -36,7 +55,7 @@ async function askToApply(channel, filter, chosen) {
     ],
     fields: selectField("Proxy", "proxy", choices, { value: chosen }),
     verb: "Apply",
-    forecast: ({ proxy }) => Promise.all([api.dryRun("PUT", `${proxyPath(channel, proxy)}/filter`, { filter })]),
+    forecast: ({ proxy }) => forecastOf(proxyPath(channel, proxy), filter),
     async run({ proxy }, query) {
       await setFilter(channel, proxy, filter, query);
       return `The filter was applied to ${proxy}.`;
@@ -54,36 +73,54 @@ export function filterBar({ channel, filter, proxy, signal, onTry, onSequence },
     autocomplete: "off",
   });
   const remarks = h("div", { class: "problem" });
-  const showError = (error) => remarks.replaceChildren(errorNote(error));
-
-  /** Shows what the node says of the expression, and returns whether it is valid. */
-  async function check(filter) {
-    const { valid, error } = await api.post("filters/check", { filter });
-    remarks.replaceChildren(...(valid ? [] : [remark("bad", error)]));
-    return valid;
-  }
-
-  async function tryWord(word) {
-    const address = (await findEvent(channel, word)) ?? (await findLetter(channel, word));
-    if (signal.aborted) return;
-    if (address) {
-      location.hash = address;
-      return;
-    }
-    if (await check(word)) onTry(word);
-    remarks.prepend(note("warn", "No retained event or dead letter has this id, so it is read as a filter."));
-  }
+  const show = (...notes) => patch(remarks, notes);
+  const showError = (error) => show(errorNote(error));
+  /** Counts the tries, so that a slow search cannot replace a later one. */
+  let tries = 0;
 
   async function tryIt(text) {
-    remarks.replaceChildren();
-    if (/^\d{1,15}$/.test(text)) onSequence(Number(text));
-    else if (BARE_WORD.test(text)) await tryWord(text);
-    else if (text === "" || (await check(text))) onTry(text);
+    const thisTry = ++tries;
+    const isOver = () => signal.aborted || thisTry !== tries;
+    show();
+    if (text === "") return onTry(text);
+    const seq = SEQUENCE.test(text) ? Number(text) : null;
+    const mistake = seq === null && (await mistakeIn(text));
+    if (isOver()) return;
+    if (!mistake && !BARE_WORD.test(text)) return onTry(text);
+
+    const showSequence = () => {
+      tries += 1;
+      show();
+      onSequence(seq);
+    };
+    const searching = h(
+      "div",
+      { class: "actions", role: "status" },
+      "Searching for this id…",
+      seq !== null && button(`Show sequence ${seq}`, showSequence, { kind: "small" }),
+    );
+    show(searching, OPERATOR.test(text) && mistake);
+    const address = (await findEvent(channel, text)) ?? (may("consume", channel) && (await findLetter(channel, text)));
+    if (isOver()) return;
+    if (address) {
+      show();
+      const bySequence = link(`Show sequence ${seq}`, ["channels", channel, "events"], { seq });
+      if (seq !== null) toast([`This event has the id ${text}. `, bySequence]);
+      location.hash = address;
+    } else if (seq !== null) {
+      showSequence();
+    } else {
+      const isFilter = OPERATOR.test(text);
+      show(!isFilter && note("warn", "No retained event or dead letter has this id, so it is read as a filter."), mistake);
+      if (!mistake) onTry(text);
+    }
   }
 
   async function apply(text) {
     if (text === "") throw new Error("type a filter first");
-    if (await check(text)) await askToApply(channel, text, proxy);
+    const mistake = await mistakeIn(text);
+    show(mistake);
+    if (!mistake) await askToApply(channel, text, proxy);
   }
 
   function onsubmit(event) {

@@ -2,7 +2,7 @@
 
 import { call, path } from "../lib/api.js";
 import { isJson } from "../lib/json.js";
-import { may } from "../lib/rights.js";
+import { mayRead } from "../lib/rights.js";
 import { ask } from "../ui/dialog.js";
 import { fieldRow, selectField, textArea, textField } from "../ui/fields.js";
 import { link } from "../ui/parts.js";
@@ -84,7 +84,7 @@ export function publish(channel) {
       const [{ seq, duplicate }] = accepted;
       if (seq === null) return "Published.";
       const label = `event ${seq}`;
-      const event = may("consume", channel)
+      const event = mayRead(channel)
         ? link(label, ["channels", channel, "events"], { seq })
         : label;
       return [duplicate ? "Duplicate of " : "Published as ", event, "."];
