@@ -5,7 +5,8 @@ import { isJson } from "../lib/json.js";
 import { mayRead } from "../lib/rights.js";
 import { ask } from "../ui/dialog.js";
 import { fieldRow, selectField, textArea, textField } from "../ui/fields.js";
-import { link } from "../ui/parts.js";
+import { errorText, link } from "../ui/parts.js";
+import { toast } from "../ui/toast.js";
 
 const DEFAULT_TYPE = "console.message";
 const FORMATS = [
@@ -80,7 +81,8 @@ export function publish(channel) {
       const content = JSON.stringify(values);
       if (content !== last.content) last = { content, id: randomId() };
       const request = { headers: headers(values, last.id), body: values.body };
-      const { accepted } = await call("POST", path`channels/${channel}/events`, request);
+      const { accepted, warnings = [] } = await call("POST", path`channels/${channel}/events`, request);
+      for (const warning of warnings) toast(errorText(warning), "warn");
       const [{ seq, duplicate }] = accepted;
       if (seq === null) return "Published.";
       const label = `event ${seq}`;
