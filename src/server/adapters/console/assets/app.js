@@ -4,9 +4,10 @@
 //   ui/     elements that pages share
 //   pages/  one file for each page, or for a part of one
 
+import { endReadsWith } from "./lib/api.js";
 import { watchCluster } from "./lib/cluster.js";
 import { currentRoute } from "./lib/route.js";
-import { resume } from "./lib/session.js";
+import { followSignOut, resume } from "./lib/session.js";
 import { applyTheme } from "./lib/theme.js";
 import { findPage, sections } from "./pages/index.js";
 import { signInPage } from "./pages/sign-in.js";
@@ -19,17 +20,20 @@ function start() {
   const allowed = sections.filter((section) => section.allowed());
   const frame = shell(allowed);
   root.replaceChildren(frame.element);
+  followSignOut();
   watchCluster();
   listenForKeys(allowed);
 
-  // Aborting ends the polls and streams of a page.
+  // Aborting ends the polls, the streams and the reading requests of a page.
   let visit;
   function showPage() {
     visit?.abort();
     visit = new AbortController();
+    endReadsWith(visit.signal);
     document.querySelector("dialog")?.close();
     const { parts, query } = currentRoute();
-    frame.show(parts[0] ?? "", findPage(parts)({ query, signal: visit.signal }));
+    const show = (page) => frame.show(parts[0] ?? "", page);
+    show(findPage(parts)({ query, signal: visit.signal, show }));
   }
   window.addEventListener("hashchange", showPage);
   showPage();

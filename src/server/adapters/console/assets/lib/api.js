@@ -15,9 +15,14 @@ export class ApiError extends Error {
     return this.status === 503 && this.code !== "no_answer";
   }
 
+  /** Whether the request was not served, as opposed to refused. */
+  get isOutage() {
+    return this.status === 0 || this.status >= 500;
+  }
+
   /** Whether the same request may succeed later. */
   get isTemporary() {
-    return this.status === 0 || this.status === 429 || this.status >= 500;
+    return this.isOutage || this.status === 429;
   }
 }
 
@@ -28,6 +33,13 @@ let onUnauthorized = () => {};
 export function useToken(value, whenRefused = () => {}) {
   token = value;
   onUnauthorized = whenRefused;
+}
+
+let pageSignal = null;
+
+/** Sets the signal that ends later reading requests. A browser opens only six connections to a node. */
+export function endReadsWith(signal) {
+  pageSignal = signal;
 }
 
 /** A template tag that escapes the names in a path: path`channels/${name}`. */
@@ -64,15 +76,26 @@ export async function send(method, route, { query, headers, body, signal } = {})
   // A reverse proxy answers with a page of its own.
   const foreign = { code: "no_answer", message: `the server answered ${response.status}` };
   const answer = await response.json().catch(() => null);
-  if (response.status === 401) onUnauthorized();
-  throw new ApiError(response.status, answer?.error?.message ? answer.error : foreign);
+  const error = new ApiError(response.status, answer?.error?.message ? answer.error : foreign);
+  if (response.status === 401) onUnauthorized(error);
+  throw error;
 }
 
 /** Sends a request, and returns its parsed answer. */
 export async function call(method, route, options = {}) {
-  const { timeoutMs = TIMEOUT_MS, parse = JSON.parse, ...rest } = options;
-  const response = await send(method, route, { ...rest, signal: AbortSignal.timeout(timeoutMs) });
+  const { timeoutMs = TIMEOUT_MS, parse = JSON.parse, signal, ...rest } = options;
+  const signals = [AbortSignal.timeout(timeoutMs), signal].filter(Boolean);
+  const response = await send(method, route, { ...rest, signal: AbortSignal.any(signals) });
   return parse(await response.text().catch(() => Promise.reject(noAnswer(method))));
+}
+
+/**
+ * A GET that ends when its page is left, unless `signal` is null. It then never completes, so that
+ * the page reports no failure and sends nothing more.
+ */
+function get(route, query, { signal = pageSignal, ...options } = {}) {
+  const unlessLeft = (error) => (signal?.aborted ? new Promise(() => {}) : Promise.reject(error));
+  return call("GET", route, { query, signal, ...options }).catch(unlessLeft);
 }
 
 /** Why the node is not ready, or "" if it is or does not say. This needs no token. */
@@ -87,20 +110,37 @@ export async function whyNotReady() {
   }
 }
 
-function withJson(method) {
+let warningListener = () => {};
+
+/** Sets what is done with each warning in the answer to a change, so that no page can drop one. */
+export function onWarning(listener) {
+  warningListener = listener;
+}
+
+function withJson(method, route, value = {}, query = {}) {
   const headers = { "Content-Type": "application/json" };
-  return (route, value = {}, query = {}) => call(method, route, { query, headers, body: JSON.stringify(value) });
+  return call(method, route, { query, headers, body: JSON.stringify(value) });
+}
+
+function change(method) {
+  return async (...request) => {
+    const answer = await withJson(method, ...request);
+    answer.warnings?.forEach((warning) => warningListener(warning));
+    return answer;
+  };
 }
 
 /** The query of a change that may lose events, if the user has seen a forecast with such losses. */
 export const consent = (hasSeenLosses) => (hasSeenLosses ? { accept_losses: true } : {});
 
 export const api = {
-  get: (route, query, options) => call("GET", route, { query, ...options }),
-  post: withJson("POST"),
-  put: withJson("PUT"),
-  patch: withJson("PATCH"),
-  delete: (route) => call("DELETE", route),
+  get,
+  post: change("POST"),
+  put: change("PUT"),
+  patch: change("PATCH"),
+  delete: change("DELETE"),
+  /** A POST that changes nothing. Its warnings are the caller's to show. */
+  check: (route, body) => withJson("POST", route, body),
   /** The leader's forecast of a request, which changes nothing. */
-  dryRun: (method, route, body = {}) => withJson(method)(route, { ...body, dry_run: true }),
+  dryRun: (method, route, body = {}) => withJson(method, route, { ...body, dry_run: true }),
 };

@@ -14,6 +14,8 @@ const REASON_EVERY_MS = 1000;
 const RIGHTS_EVERY_MS = 10_000;
 /** A node that takes longer for what needs no leader counts as not answering. */
 const ANSWER_MS = 5000;
+/** The requests here go on when a page is left. */
+const ON_EVERY_PAGE = { timeoutMs: ANSWER_MS, signal: null };
 const ELECTIONS_KEPT = 20;
 const TOTALS = { order: "pending", max: 8 };
 
@@ -32,6 +34,8 @@ export const cluster = {
   overview: null,
   /** The latest error, which explains why `status` or `overview` is missing. */
   problem: null,
+  /** Why the node refuses to report the cluster to this user. What is known is then out of date. */
+  refusal: null,
   samples: new Samples(),
   /** The changes of leader that this page has seen, as `{time, leader}`. */
   elections: [],
@@ -46,15 +50,32 @@ export function onClusterChange(listener, signal) {
   listener();
 }
 
+/** The refusal of the latest request to each route, so that an answer of one does not hide that of another. */
+const refusals = new Map();
+
+async function ask(route, query) {
+  try {
+    const answer = await api.get(route, query, ON_EVERY_PAGE);
+    refusals.delete(route);
+    return answer;
+  } catch (error) {
+    if (error.isOutage) refusals.delete(route);
+    else refusals.set(route, error);
+    throw error;
+  } finally {
+    cluster.refusal = [...refusals.values()][0] ?? null;
+  }
+}
+
 /** Asks the node something that it can answer without a leader. */
 async function askNode(route, query) {
   try {
-    const answer = await api.get(route, query, { timeoutMs: ANSWER_MS });
+    const answer = await ask(route, query);
     cluster.reachable = true;
     cluster.problem = null;
     return answer;
   } catch (error) {
-    cluster.reachable = !error.isTemporary;
+    cluster.reachable = !error.isOutage;
     cluster.problem = error;
     return null;
   }
@@ -94,7 +115,12 @@ async function readFirstTotals() {
 }
 
 async function readTotals() {
-  const fresh = await api.get("overview", TOTALS, { timeoutMs: ANSWER_MS }).catch(() => null);
+  const fresh = await ask("overview", TOTALS).catch(() => null);
+  // A refusal comes from a node that answers, and says nothing about the leader.
+  if (refusals.has("overview")) {
+    Object.assign(cluster, { reachable: true, problem: refusals.get("overview") });
+    return;
+  }
   noteIdentity(fresh);
   if (fresh) {
     cluster.samples.add(fresh.totals, fresh.answered_by);
@@ -110,7 +136,7 @@ async function readReason() {
 
 /** The navigation and the buttons depend on the rights, so the console starts again with new ones. */
 async function readRights() {
-  const user = await api.get("whoami").catch(() => session.user);
+  const user = await api.get("whoami", {}, ON_EVERY_PAGE).catch(() => session.user);
   const hasChanged = JSON.stringify(user.rights) !== JSON.stringify(session.user.rights);
   // An open dialog may show a token that is never shown again.
   if (hasChanged && !document.querySelector("dialog")) location.reload();

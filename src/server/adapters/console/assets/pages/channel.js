@@ -1,7 +1,7 @@
 // The frame of a channel's pages: its name, its actions and its tabs.
 
 import { api, path } from "../lib/api.js";
-import { SYSTEM_CHANNEL, isDeadLetterChannel, may, mayReadDeadLetters } from "../lib/rights.js";
+import { SYSTEM_CHANNEL, isDeadLetterChannel, may, mayRead, mayReadDeadLetters, mayView } from "../lib/rights.js";
 import { go, href } from "../lib/route.js";
 import { askByName } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
@@ -15,13 +15,8 @@ import { qosTab } from "./qos.js";
 import { schedulesTab } from "./schedules.js";
 
 const TABS = [
-  { name: "proxies", title: "Proxies", content: proxiesTab, allowed: () => true },
-  {
-    name: "events",
-    title: "Events",
-    content: eventsTab,
-    allowed: (channel) => may("consume", channel),
-  },
+  { name: "proxies", title: "Proxies", content: proxiesTab, allowed: mayView },
+  { name: "events", title: "Events", content: eventsTab, allowed: mayRead },
   {
     name: "dead-letters",
     title: "Dead letters",
@@ -32,10 +27,10 @@ const TABS = [
     name: "schedules",
     title: "Schedules",
     content: schedulesTab,
-    allowed: (channel) => channel !== SYSTEM_CHANNEL && !isDeadLetterChannel(channel),
+    allowed: (channel) => mayView(channel) && channel !== SYSTEM_CHANNEL && !isDeadLetterChannel(channel),
   },
-  { name: "qos", title: "QoS", content: qosTab, allowed: () => true },
-  { name: "labels", title: "Labels", content: labelsTab, allowed: () => true },
+  { name: "qos", title: "QoS", content: qosTab, allowed: mayView },
+  { name: "labels", title: "Labels", content: labelsTab, allowed: mayView },
 ];
 
 function deleteChannel(name) {
@@ -54,8 +49,9 @@ function deleteChannel(name) {
   });
 }
 
-export function channelPage(channel, tabName = "proxies", visit) {
+export function channelPage(channel, tabName, visit) {
   const tabs = TABS.filter(({ allowed }) => allowed(channel));
+  tabName ??= tabs[0]?.name;
   const tab = tabs.find(({ name }) => name === tabName);
   const tabLink = ({ name, title }) =>
     h(
@@ -78,7 +74,7 @@ export function channelPage(channel, tabName = "proxies", visit) {
           {},
           empty(
             "Not available",
-            "There is no such tab, or it needs the consume right on this channel.",
+            "There is no such tab, or you lack the right that it needs on this channel.",
           ),
         ),
   ];

@@ -1,7 +1,10 @@
 // The sections of the navigation, and the page for each address.
 
-import { isMonitor, mayAnywhere } from "../lib/rights.js";
-import { card, empty, link, pageHead } from "../ui/parts.js";
+import { poll } from "../lib/poll.js";
+import { isMonitor, knowsRights, learnRights, mayAnywhere, originOf } from "../lib/rights.js";
+import { h, patch } from "../ui/dom.js";
+import { loading } from "../ui/live.js";
+import { card, empty, errorNote, link, pageHead } from "../ui/parts.js";
 import { channelPage } from "./channel.js";
 import { channelsPage, deadLetterChannelsPage } from "./channels.js";
 import { clustersPage } from "./clusters.js";
@@ -39,11 +42,33 @@ function deadEnd(title, reason) {
   return () => [pageHead({ title }), card({}, empty(reason, link("Go to the overview", [])))];
 }
 
-/** A page is a function of `{query, signal}` that returns its elements. */
+/** `page`, once the node has said what the user may do with its channel and its proxy. */
+function afterRights(channel, proxy, page) {
+  if (knowsRights(channel) && knowsRights(originOf(channel)) && knowsRights(channel, proxy)) return page;
+  const channels = [...new Set([channel, originOf(channel)])];
+  return (visit) => {
+    const state = h("div", {}, loading());
+    const learned = new AbortController();
+    async function learn() {
+      try {
+        await Promise.all([learnRights(channels), proxy && learnRights(channels, proxy)]);
+      } catch (error) {
+        return patch(state, errorNote(error));
+      }
+      learned.abort();
+      if (!visit.signal.aborted) visit.show(page(visit));
+    }
+    poll(learn, { everyMs: 2000, signal: AbortSignal.any([visit.signal, learned.signal]) });
+    return [pageHead({ title: proxy ?? channel }), state];
+  };
+}
+
+/** A page is a function of `{query, signal, show}` that returns its elements. `show` replaces them. */
 export function findPage([first = "", channel, tab, proxy]) {
   if (first === "channels" && tab === "proxies" && proxy)
-    return (visit) => proxyPage(channel, proxy, visit);
-  if (first === "channels" && channel) return (visit) => channelPage(channel, tab, visit);
+    return afterRights(channel, proxy, (visit) => proxyPage(channel, proxy, visit));
+  if (first === "channels" && channel)
+    return afterRights(channel, undefined, (visit) => channelPage(channel, tab, visit));
 
   const section = sections.find(({ path }) => path === first);
   if (!section) return deadEnd("Not found", "The console has no page at this address");

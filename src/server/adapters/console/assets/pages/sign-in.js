@@ -14,20 +14,20 @@ const UNKNOWN_TOKEN = {
   message: "the cluster does not know this token",
   hint: "check that it is complete, and that it has not been rotated",
 };
-const EXPIRED = { message: "your token is no longer valid", hint: "sign in with a new one" };
+const expired = (reason) => ({ message: `your token is no longer valid: ${reason}`, hint: "sign in with a new one" });
 
-function waitNote(reason) {
+function waitNote({ isOutage }, reason) {
   const text = [prose(sentence(reason)), " This page retries automatically."];
-  const title = h("strong", {}, "This node is not ready yet.");
+  const title = h("strong", {}, isOutage ? "This node is not ready yet." : "This node refuses your requests.");
   return h("div", { role: "alert" }, note("warn", title, " ", text));
 }
 
 /** Keeps the reason in `element` up to date, until the node serves or `waiting` is aborted. */
 function showWait(element, error, waiting, onServing) {
-  patch(element, waitNote(error.message));
+  patch(element, waitNote(error, error.message));
   async function look() {
-    const reason = await whyNotReady();
-    if (reason && !waiting.signal.aborted) patch(element, waitNote(reason));
+    const reason = error.isOutage && (await whyNotReady());
+    if (reason && !waiting.signal.aborted) patch(element, waitNote(error, reason));
     const refusal = await api.get("whoami").catch((error) => error);
     if (waiting.signal.aborted || refusal.isTemporary) return;
     waiting.abort();
@@ -44,8 +44,9 @@ export function signInPage(reason, onSignedIn) {
   const waiting = new AbortController();
   const field = textField("Token", "token", { type: "password", required: true });
   const resumeUnlessTyping = () => field.querySelector("input").value === "" && location.reload();
-  if (takeExpiry()) problem.append(errorNote(EXPIRED));
-  else if (reason.isUnavailable) showWait(wait, reason, waiting, resumeUnlessTyping);
+  const expiry = takeExpiry();
+  if (expiry !== null) problem.append(errorNote(expired(expiry)));
+  else if (reason.isUnavailable || reason.status === 429) showWait(wait, reason, waiting, resumeUnlessTyping);
   else if (reason.status !== 401) problem.append(errorNote(reason));
 
   const submit = h("button", { class: "button primary" }, "Sign in");

@@ -1,4 +1,5 @@
-// Says on every page that the node is gone or waits, or that the cluster has no leader, is held or refuses publishes.
+// Says on every page that the node is gone, waits or refuses the user, or that the cluster has no leader,
+// is held or refuses publishes.
 
 import { advice } from "../lib/advice.js";
 import { cluster } from "../lib/cluster.js";
@@ -37,6 +38,11 @@ export function banner() {
     }
     const reason = sentence(cluster.reason || cluster.problem.message);
     return frame("bad", "This node is out of service.", `${reason} ${text}`, links);
+  }
+  if (cluster.refusal) {
+    const { message, hint } = cluster.refusal;
+    const text = [message, hint].filter(Boolean).map((part) => sentence(part)).join(" ");
+    return frame("bad", "This node refuses your requests.", text);
   }
   if (!cluster.hasLeader) {
     const text = "Publishing and delivery wait until a majority of the nodes has elected one.";

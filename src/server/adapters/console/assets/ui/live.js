@@ -3,6 +3,7 @@
 import { ApiError } from "../lib/api.js";
 import { cluster, onClusterChange } from "../lib/cluster.js";
 import { poll } from "../lib/poll.js";
+import { withRights } from "../lib/rights.js";
 import { h, patch } from "./dom.js";
 import { errorNote } from "./parts.js";
 
@@ -12,21 +13,25 @@ export function loading() {
 
 /**
  * Shows `render(await load())` until `signal` aborts. While the cluster does not answer, the last
- * content stays, and is dimmed.
+ * content stays, and is dimmed. A refusal takes its place.
  */
 export function live({ signal, load, render, everyMs = 2000 }) {
   const element = h("div", { class: "live" }, loading());
   let hasContent = false;
+  async function make() {
+    const data = await load();
+    return signal.aborted ? null : render(data);
+  }
   async function update() {
     try {
-      const data = await load();
+      const content = await withRights(make);
       if (signal.aborted) return;
-      patch(element, render(data));
+      patch(element, content);
       element.className = "live";
       hasContent = true;
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
-      hasContent &&= error.isTemporary;
+      hasContent &&= error.isOutage;
       element.classList.toggle("stale", hasContent);
       element.classList.toggle("missing", error.status === 404);
       if (!hasContent) patch(element, errorNote(error));

@@ -23,8 +23,9 @@ function navigation(sections, current) {
 }
 
 function connection() {
-  const { reachable, hasLeader, status } = cluster;
+  const { reachable, refusal, hasLeader, status } = cluster;
   if (!reachable) return state("Not connected", "bad");
+  if (refusal) return state("Refused", "bad");
   if (!hasLeader) return state("No leader", "warn");
   return state(status ? `Connected to node ${status.answered_by}` : "Connected", "good");
 }
@@ -62,7 +63,7 @@ export function shell(sections) {
     showIdentity();
     patch(status, connection());
     patch(alerts, banner());
-    main.classList.toggle("stale", !cluster.reachable);
+    main.classList.toggle("stale", !cluster.reachable || cluster.refusal !== null);
     const election = cluster.elections.at(-1);
     if (election !== announced) toast(`Node ${election.leader} is the leader now.`);
     announced = election;
