@@ -23,6 +23,22 @@ function startEmpty({ url, peer }, flags) {
   };
 }
 
+/** Leaves more pages than the browser has connections, while their requests wait for a leader. */
+async function clickThroughPages(tab) {
+  const outcomes = [];
+  const record = (outcome) => (sent) => sent.url().endsWith("/v1/nodes") && outcomes.push(outcome);
+  tab.page.on("requestfinished", record("answered")).on("requestfailed", record("failed"));
+  const pages = ["Channels", "Dead letters", "Clusters", "Hosts", "Users"];
+  for (const name of [...pages, ...pages, "Overview"]) {
+    await tab.find("navigation", "Main").getByRole("link", { name, exact: true }).click();
+    await tab.page.getByRole("heading", { level: 1, name }).waitFor();
+  }
+  const before = outcomes.length;
+  await until(() => outcomes.length >= before + 3);
+  assert.ok(!outcomes.includes("failed"), `${outcomes}`);
+  await tab.alerts("The cluster has no leader");
+}
+
 browserTest("a failover can be watched, the loss of a majority, and a node that waits", async (open, context) => {
   const { leader: id } = await api("GET", "nodes");
   const leader = nodes.find((node) => node.id === id);
@@ -45,6 +61,7 @@ browserTest("a failover can be watched, the loss of a majority, and a node that 
 
   process.kill(third.pid, "SIGKILL");
   await tab.alerts("The cluster has no leader");
+  await clickThroughPages(tab);
   // The nodes are shown at once, and not only when the requests that need a leader have failed.
   await tab.page.route(/\/v1\/overview/, () => {});
   await tab.page.reload();
