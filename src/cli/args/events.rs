@@ -157,6 +157,9 @@ pub struct ProxyPurge {
     /// Purge only the events that pass this filter, such as "region = 'test'" [default: all].
     #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<String>,
+    /// Keep the events after this sequence, which --dry-run shows [default: the newest event before the question].
+    #[arg(long, value_name = "SEQUENCE")]
+    pub through: Option<u64>,
     /// Do not ask for confirmation.
     #[arg(long, short)]
     pub yes: bool,

@@ -35,7 +35,7 @@ impl Review<'_> {
 
     /// Returns whether the command is to go on. A request that will be refused does, to report that itself.
     async fn allows(self, preview: &Preview) -> Result<bool, Failure> {
-        let Preview { forecast, question, is_always_asked } = preview;
+        let Preview { forecast, question, is_always_asked, through } = preview;
         match &forecast.refusal {
             Some((_, refusal)) if self.dry_run => return Err(refusal.clone().into()),
             Some(_) => return Ok(true),
@@ -48,9 +48,14 @@ impl Review<'_> {
                     .iter()
                     .map(|warning| json!({"message": warning.message, "hint": warning.hint})),
             );
-            let document =
+            let mut document =
                 json!({"dry_run": true, "losses": forecast.losses, "warnings": warnings});
-            output::result(self.common.output, &document, |_| dry_run_text(forecast));
+            let mut text = dry_run_text(forecast);
+            if let Some(through) = through {
+                document["through"] = (*through).into();
+                text += &format!("; with --through {through}, later events stay");
+            }
+            output::result(self.common.output, &document, |_| text.clone());
             return Ok(false);
         }
         forecast.losses.iter().for_each(|loss| output::warn(&loss.message, ""));

@@ -8,7 +8,6 @@ use crate::server::actions;
 use crate::server::reports::unreadable_event;
 use crate::support::exit::Failure;
 use crate::support::{connect, expression, output};
-use crate::types::advice;
 use crate::wire::admin::{ProxyMoved, Purged};
 
 /// Runs `proxy purge`.
@@ -16,12 +15,7 @@ pub async fn purge(common: &Common, flags: &ProxyPurge) -> Result<(), Failure> {
     let (ProxyName { channel, name }, filter) = (&flags.of, flags.filter.as_deref());
     expression::check(filter)?;
     let admin = connect::admin(common)?;
-    if flags.dry_run && filter.is_some() {
-        let hint =
-            format!("with that --filter, {} lists them", advice!(events_pending, channel, name));
-        output::warn("a dry run does not find out which events pass the filter", &hint);
-    }
-    let action = actions::purge(&admin, channel, name, filter).await?;
+    let action = actions::purge(&admin, channel, name, filter, flags.through).await?;
     let Some(answer) =
         (Review { common, yes: flags.yes, dry_run: flags.dry_run }).run(action).await?
     else {

@@ -10,13 +10,13 @@ use super::reports::{DroppedEvents, forecast_one};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
 use crate::types::{
-    BridgeUpdate, Cause, Direction, ExpectedLoss, Forecast, LossKind, Name, QosValues, QuotaSpec,
-    Rejection, Side, Start, TypePattern,
+    BridgeUpdate, Cause, Direction, ExpectedLoss, Forecast, ForecastWarning, LossKind, Name,
+    ProxyActivity, QosValues, QuotaSpec, Rejection, Seq, Side, Start, TypePattern,
 };
 use crate::wire::admin::{
     AcceptedLosses, AdminChanged, AdminServiceRequest as Request, Answer, BridgeRemoved,
-    BridgeUpdated, ChannelReport, Cut, Erased, Erasure, FilterChanged, ProxyMoved, Purged, QosSpec,
-    QuotaReport, Subscribed, Target, UserChange, UserReport,
+    BridgeUpdated, ChannelReport, Cut, Erased, Erasure, FilterChanged, ProxyMoved, PurgeCursor,
+    Purged, QosSpec, QuotaReport, Subscribed, Target, UserChange, UserReport,
 };
 
 type Admin = AdminClient<Network>;
@@ -39,6 +39,8 @@ pub struct Preview {
     pub question: String,
     /// Whether to ask even if the forecast has no loss.
     pub is_always_asked: bool,
+    /// The last event that it can lose, if it leaves later ones.
+    pub through: Option<Seq>,
 }
 
 impl<'a, T: Send + 'a> Action<'a, T> {
@@ -96,7 +98,12 @@ pub(crate) fn check_consent(
 }
 
 async fn preview(admin: &Admin, request: Request, question: String) -> Result<Preview, AdminError> {
-    Ok(Preview { forecast: forecast_one(admin, request).await?, question, is_always_asked: false })
+    Ok(Preview {
+        forecast: forecast_one(admin, request).await?,
+        question,
+        is_always_asked: false,
+        through: None,
+    })
 }
 
 async fn prepare<'a, T: Send + 'a>(
@@ -154,27 +161,57 @@ pub async fn remove_proxy<'a>(
     prepare(admin, request, question, admin.remove_proxy(channel, proxy).boxed()).await
 }
 
+/// Purges no event after `through`, and none that comes after its forecast.
 pub async fn purge<'a>(
     admin: &'a Admin,
     channel: &'a Name,
     proxy: &'a Name,
     filter: Option<&'a str>,
+    through: Option<Seq>,
 ) -> Prepared<'a, Answer<Purged>> {
+    let report = admin.channel(channel).await?.value;
+    let through = through.unwrap_or(Seq::MAX).min(report.last_seq);
+    // The purge itself refuses an unknown proxy.
+    let found = report.proxies.iter().find(|found| found.name == *proxy);
+    let cursor = found.map(|found| PurgeCursor::new(found.id, 0, through + 1));
     let request = Request::Purge {
         channel: channel.clone(),
         proxy: proxy.clone(),
         filter: filter.map(String::from),
-        cursor: None,
+        cursor,
     };
-    let result = admin.purge(channel, proxy, filter).boxed();
+    let result = admin.purge_within(channel, proxy, filter, cursor).boxed();
     let mut action = prepare(admin, request, String::new(), result).await?;
+    action.preview.through = Some(through);
     let Preview { forecast, question, .. } = &mut action.preview;
-    let pending = forecast.losses.first().and_then(|loss| loss.events).unwrap_or(0);
-    let which = if filter.is_some() { "those that pass the filter" } else { "them" };
+    let count = match forecast.losses.first() {
+        Some(loss) if loss.exact => loss.events.unwrap_or(0).to_string(),
+        Some(loss) => format!("up to {}", loss.events.unwrap_or(0)),
+        None => "0".into(),
+    };
     *question = format!(
-        "Proxy '{proxy}' of channel '{channel}' has {pending} pending. Skip {which}, so that they are never delivered?"
+        "Skip {count} of the events that are pending for proxy '{proxy}' of channel '{channel}', so that they \
+         are never delivered?"
     );
+    if !forecast.losses.is_empty() {
+        let activities = admin.backlogs(channel, Some(proxy.clone())).await?.value.activities;
+        forecast.warnings.extend(activities.get(proxy).and_then(unfinished_jobs));
+    }
     Ok(action.always_asked())
+}
+
+/// Names the jobs that one may not think of as pending.
+fn unfinished_jobs(activity: &ProxyActivity) -> Option<ForecastWarning> {
+    let counts = [
+        (activity.running, "running"),
+        (activity.retrying, "retrying"),
+        (activity.delayed, "delayed"),
+    ];
+    let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+    let listed = Vec::from_iter(counts.map(|(count, state)| format!("{count} {state}"))).join(", ");
+    let message = format!("the pending events include these jobs: {listed}");
+    let hint = "a purge ends them like the others, although a worker may go on with its job";
+    (!listed.is_empty()).then(|| ForecastWarning::new(message, hint, 0))
 }
 
 /// How far an erasure goes. Counting its events reads as much as erasing them, so it is done only on request.
@@ -232,7 +269,7 @@ pub async fn erase_events<'a>(
     let question = format!(
         "{others}Erase the events of channel '{channel}' {which} for good, even if they were not delivered yet?"
     );
-    let preview = Preview { forecast, question, is_always_asked: false };
+    let preview = Preview { forecast, question, is_always_asked: false, through: None };
     Ok(Action::new(admin, preview, erase(mode == ErasureMode::DryRun)))
 }
 

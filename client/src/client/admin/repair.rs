@@ -19,7 +19,19 @@ impl<N: Net> AdminClient<N> {
         proxy: &Name,
         filter: Option<&str>,
     ) -> Result<Answer<Purged>, AdminError> {
-        let mut total = self.purge_page(channel, proxy, filter, None).await?;
+        self.purge_within(channel, proxy, filter, None).await
+    }
+
+    /// Like [`AdminClient::purge`], for the events that `bounds` covers.
+    #[doc(hidden)]
+    pub async fn purge_within(
+        &self,
+        channel: &Name,
+        proxy: &Name,
+        filter: Option<&str>,
+        bounds: Option<PurgeCursor>,
+    ) -> Result<Answer<Purged>, AdminError> {
+        let mut total = self.purge_page(channel, proxy, filter, bounds).await?;
         while let Some(cursor) = total.value.next {
             let page = self.purge_page(channel, proxy, filter, Some(cursor)).await;
             let mut page = page.map_err(|error| interrupted(&total.value, error))?;

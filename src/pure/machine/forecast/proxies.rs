@@ -3,8 +3,8 @@
 use super::{Comparison, is_stricter};
 use crate::machine::{Channel, Machine, Proxy, is_of_bridge};
 use crate::types::{
-    EventType, ExpectedLoss, ForecastWarning, LossKind, OnFilterError, Outcome, Seq, Subscription,
-    Timestamp, advice,
+    EventType, ExpectedLoss, ForecastWarning, LossKind, OnFilterError, Outcome, ProxyId, Seq,
+    Subscription, Timestamp, advice,
 };
 
 /// The most proxies of one channel that a forecast names. The losses of the others are added up.
@@ -154,11 +154,7 @@ impl Consumer<'_> {
     }
 
     fn pending_before(self, end: Seq) -> u64 {
-        let run_from = |seq: Seq| {
-            self.machine.unsettled_from(self.proxy.id(), seq).filter(|run| run.first < end)
-        };
-        let runs = std::iter::successors(run_from(0), |run| run_from(run.last + 1));
-        runs.map(|run| end.min(run.last + 1) - run.first).sum()
+        self.machine.pending_before(self.proxy.id(), end)
     }
 
     /// The pending events beyond `max_events_per_consumer`.
@@ -262,4 +258,13 @@ impl Consumer<'_> {
 pub(super) fn has_fewer_types(old: &Subscription, new: &Subscription) -> bool {
     let is_kept = |pattern| new.iter().any(|kept| kept.covers(pattern));
     new.has_patterns() && !(old.has_patterns() && old.iter().all(is_kept))
+}
+
+impl Machine {
+    /// The number of a proxy's pending events below the sequence `end`.
+    pub fn pending_before(&self, proxy: ProxyId, end: Seq) -> u64 {
+        let run_from = |seq: Seq| self.unsettled_from(proxy, seq).filter(|run| run.first < end);
+        let runs = std::iter::successors(run_from(0), |run| run_from(run.last + 1));
+        runs.map(|run| end.min(run.last + 1) - run.first).sum()
+    }
 }

@@ -30,10 +30,22 @@ pub(super) enum Step {
 impl AdminContext {
     /// Says what the requests would lose or stop.
     pub(super) async fn forecast(&self, caller: &Principal, requests: Vec<Request>) -> Forecast {
-        match self.steps(caller, requests).await {
+        let purge = matches!(requests[..], [Request::Purge { .. }]).then(|| requests[0].clone());
+        let mut forecast = match self.steps(caller, requests).await {
             Ok(steps) => self.forecast_of_steps(caller, steps).await,
             Err((index, rejection)) => refused(index, rejection).forecast,
+        };
+        if let Some(Request::Purge { channel, proxy, filter, cursor }) = purge
+            && !forecast.losses.is_empty()
+            // A count would tell what the events have to one who may only look at the channel.
+            && (filter.is_none() || caller.meets(Need::AnyOf(&[Right::Consume, Right::Manage], &channel)))
+        {
+            let counted = self
+                .count_purge((&channel, &proxy), filter.as_deref(), cursor, &mut forecast)
+                .await;
+            forecast.refusal = counted.err().map(|refusal| (0, refusal));
         }
+        forecast
     }
 
     /// The same for steps. It also looks for the names of new filters.

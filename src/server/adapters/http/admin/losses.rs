@@ -9,7 +9,7 @@ use crate::adapters::http::extract::Json;
 use crate::adapters::http::warning::{Warned, Warnings};
 use crate::client::AdminError;
 use crate::support::actions::Action;
-use crate::types::{ExpectedLoss, Forecast, Rejection};
+use crate::types::{ExpectedLoss, Forecast, Rejection, Seq};
 use crate::wire::admin::Answer;
 
 /// Describes the query that `ConsentingCaller` reads.
@@ -52,6 +52,7 @@ pub struct Outlook {
     pub warnings: Warnings,
     losses: Vec<ExpectedLoss>,
     refusal: Option<Rejection>,
+    through: Option<Seq>,
 }
 
 /// Answers with an action's forecast, and with its result unless this is a dry run.
@@ -69,7 +70,7 @@ impl From<Forecast> for Outlook {
         warnings.add_all(forecast.losses.iter().map(|loss| (loss.message.clone(), String::new())));
         warnings.add_forecast(forecast.warnings);
         let refusal = forecast.refusal.map(|(_, rejection)| rejection);
-        Outlook { warnings, losses: forecast.losses, refusal }
+        Outlook { warnings, losses: forecast.losses, refusal, through: None }
     }
 }
 
@@ -78,8 +79,9 @@ impl Outlook {
     pub fn of<'a, T: Send + 'a>(
         action: Action<'a, T>,
     ) -> (Outlook, BoxFuture<'a, Result<T, AdminError>>) {
+        let through = action.preview.through;
         let (forecast, result) = action.start();
-        (Outlook::from(forecast), result)
+        (Outlook { through, ..Outlook::from(forecast) }, result)
     }
 
     /// Why the request will be refused, if it will.
@@ -91,7 +93,10 @@ impl Outlook {
     pub fn dry_run(mut self) -> Reply {
         match self.refusal.take() {
             Some(refusal) => Err(refusal.into()),
-            None => ok(&self.about(DryRun { dry_run: true })),
+            None => {
+                let through = self.through;
+                ok(&self.about(DryRun { dry_run: true, through }))
+            }
         }
     }
 
@@ -109,4 +114,6 @@ impl Outlook {
 #[derive(Serialize)]
 struct DryRun {
     dry_run: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    through: Option<Seq>,
 }

@@ -278,7 +278,9 @@ async fn remove_proxy(
 struct PurgeRequest {
     /// Only the events that pass this expression. By default all.
     filter: Option<String>,
-    /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`.
+    /// The events after this sequence stay. With that of a dry run, no more is purged than it has counted.
+    through: Option<u64>,
+    /// Changes nothing, and answers only with `dry_run`, `through`, `losses` and `warnings`.
     dry_run: Option<bool>,
 }
 
@@ -293,13 +295,23 @@ async fn purge_proxy(
 ) -> Reply {
     let filter = body.filter.as_deref();
     let admin = caller.admin();
-    let (mut outlook, result) = Outlook::of(actions::purge(&admin, &channel, &name, filter).await?);
+    let (mut outlook, result) =
+        Outlook::of(actions::purge(&admin, &channel, &name, filter, body.through).await?);
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }
     // The result has the exact count, so the forecast is no warning.
     outlook.warnings = Warnings::default();
-    ok(&outlook.added_to(result.await?))
+    let answer = result.await?;
+    let Purged { filter_errors, unreadable, .. } = &answer.value;
+    let unjudged = filter_errors.count + unreadable.len() as u64;
+    if unjudged > 0 {
+        let message =
+            format!("the filter cannot judge {unjudged} of the pending events, which stay");
+        let cause = filter_errors.latest.as_ref().map(|error| error.message.clone());
+        outlook.warnings.add_all([(message, cause.unwrap_or_default())]);
+    }
+    ok(&outlook.added_to(answer))
 }
 
 #[derive(Deserialize, ToSchema)]
