@@ -70,6 +70,37 @@ async fn the_console_names_its_cluster_and_shows_differences() {
     browser.run("identity.js", &secured_cluster(2, "").await).await;
 }
 
+/// Runs a file that needs only one node.
+async fn run_on_one_node(file: &str) {
+    let Some(browser) = Browser::find() else { return };
+    browser.run(file, &secured_cluster(1, "webhook_allow = ['127.0.0.1']\n").await).await;
+}
+
+#[tokio::test]
+async fn an_action_does_no_more_than_its_question_has_named() {
+    run_on_one_node("consent.js").await;
+}
+
+#[tokio::test]
+async fn the_pages_of_jobs_say_only_what_is_known() {
+    run_on_one_node("job-facts.js").await;
+}
+
+#[tokio::test]
+async fn events_can_be_found_and_read() {
+    run_on_one_node("reading.js").await;
+}
+
+#[tokio::test]
+async fn forms_change_only_what_was_edited_and_drop_no_warning() {
+    run_on_one_node("forms.js").await;
+}
+
+#[tokio::test]
+async fn rights_and_refusals_are_the_servers() {
+    run_on_one_node("sessions.js").await;
+}
+
 #[tokio::test]
 async fn a_page_of_another_origin_uses_the_api() {
     let Some(browser) = Browser::find() else { return };

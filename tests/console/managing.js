@@ -172,7 +172,7 @@ browserTest("a timeout without a unit is saved only after a warning", async (ope
   const tab = await open("channels/brief/qos");
   await pressInRow(tab, "timeout", "Edit");
   await tab.answer("Save", { Value: "60" });
-  await tab.alerts("events expire after 60 ms");
+  await tab.find("dialog").getByRole("status").filter({ hasText: "events expire after 60 ms" }).waitFor();
   assert.equal(await timeout(), null);
   await tab.answer("Save");
   await until(timeout, 60);

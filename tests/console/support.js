@@ -1,8 +1,10 @@
 // What the browser tests share. `tests/cluster/console.rs` starts the cluster, and describes it in
 // CONSOLE_TEST_SETUP. With CONSOLE_TEST_SCREENSHOTS set to a directory, a failed test leaves a
-// picture there. CONSOLE_TEST_WAIT_MS makes it fail sooner.
+// picture there. CONSOLE_TEST_WAIT_MS makes it fail sooner. CONSOLE_TEST_ASSETS names a folder whose
+// files take the place of those in the program, so that an edit needs no build.
 
 import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -31,6 +33,13 @@ after(() => browser.close());
 // Tabs share the cache of files, but each has its own token.
 export const profile = await browser.newContext({ viewport: { width: 1280, height: 720 }, reducedMotion: "reduce" });
 profile.setDefaultTimeout(SOON_MS);
+const assets = process.env.CONSOLE_TEST_ASSETS;
+if (assets) {
+  await profile.route("**/console/**", (route) => {
+    const path = join(assets, new URL(route.request().url()).pathname.replace("/console/", ""));
+    return existsSync(path) ? route.fulfill({ path }) : route.continue();
+  });
+}
 
 /** Calls the API as root, and returns the response. */
 export function request(method, route, body, headers = {}) {
@@ -135,6 +144,12 @@ class Tab {
       await (isChoice ? field.selectOption(value) : field.fill(value));
     }
     await dialog.getByRole("button", { name: button, exact: true }).click();
+  }
+
+  /** Waits until the open dialog names a loss with this text, and consents to it. */
+  async confirm(button, loss) {
+    await this.find("dialog").getByRole("status").filter({ hasText: loss }).waitFor();
+    await this.answer(button);
   }
 
   /** Waits for an alert with this text. */

@@ -114,17 +114,24 @@ export function seekProxy({ channel, name }) {
   });
 }
 
-export function purgeProxy({ channel, name, pending }) {
+export function purgeProxy({ channel, name }) {
+  const route = `${proxyPath(channel, name)}/purge`;
+  async function count(filter) {
+    const answer = await api.dryRun("POST", route, { filter: filter || null });
+    const none = answer.losses?.length > 0 ? [] : [{ message: "this drops no event" }];
+    return [{ ...answer, warnings: [...none, ...(answer.warnings ?? [])] }];
+  }
   ask({
     title: `Purge proxy ${name} of ${channel}?`,
-    text: `It has ${plural(pending, "pending event")}. Those that are purged are never delivered to it.`,
+    text: "Purged events are never delivered to it. Those that come after the count below stay.",
     fields: filterField("", "Only events that pass it are purged. Empty: all."),
     verb: "Purge",
     danger: true,
-    async run({ filter }) {
-      const { purged } = await api.post(`${proxyPath(channel, name)}/purge`, {
-        filter: filter || null,
-      });
+    forecast: ({ filter }) => count(filter),
+    showsAtOnce: true,
+    isBounded: true,
+    async run({ filter }, _, [{ through }]) {
+      const { purged } = await api.post(route, { filter: filter || null, through });
       return `Purged ${plural(purged, "event")}.`;
     },
   });

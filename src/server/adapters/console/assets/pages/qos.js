@@ -1,6 +1,6 @@
 // QoS properties with the level that each value comes from, and the dialog that sets one.
 
-import { api, consent, path } from "../lib/api.js";
+import { api, path } from "../lib/api.js";
 import { capitalized, exact, sentence } from "../lib/format.js";
 import { may } from "../lib/rights.js";
 import { go } from "../lib/route.js";
@@ -10,10 +10,17 @@ import { options, selectField, textField } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { badge, button, card, detail, muted, prose } from "../ui/parts.js";
 import { table } from "../ui/table.js";
+import { inGroups } from "./qos-groups.js";
 
 function shown(value, unit) {
   const hasOwnUnit = typeof value !== "number" || unit === "ms" || unit === "bytes" || value === 0;
   return hasOwnUnit ? exact(value, unit) : `${exact(value, unit)} ${unit}`.trim();
+}
+
+/** A limit of the history has no default beside another one, which the node says with its highest value. */
+function valueInForce({ property, effective, effective_from, unit }) {
+  const isLifted = /^history_(events|bytes)$/.test(property) && effective_from === "default" && effective >= 2 ** 40;
+  return isLifted ? "no limit" : shown(effective, unit);
 }
 
 function valueField({ own, inherited, allowed, unit }) {
@@ -36,25 +43,19 @@ function valueField({ own, inherited, allowed, unit }) {
 }
 
 function edit(route, row) {
-  let warned = null;
+  const change = (value) => ({ [row.property]: value === "" ? null : value });
   ask({
     title: `Set ${row.property}`,
-    text: [
-      prose(sentence(row.meaning)),
-      " A lower limit also applies to existing events.",
-    ],
+    text: [prose(sentence(row.meaning)), " A lower limit also applies to existing events."],
     fields: valueField(row),
     verb: "Save",
-    async run({ value }) {
-      const change = { [row.property]: value === "" ? null : value };
-      const { ok, warnings = [], losses = [] } = await api.post(`${route}/qos/validate`, change);
-      const warning = JSON.stringify([value, losses.length > 0]);
-      if (ok && warnings.length > 0 && warning !== warned) {
-        warned = warning;
-        const text = warnings.map(({ message, hint }) => `${sentence(message)} ${sentence(hint)}`).join(" ");
-        throw Object.assign(new Error("nothing was changed yet"), { hint: `${text} To go on, save again` });
-      }
-      await api.patch(`${route}/qos`, change, consent(losses.length > 0));
+    async forecast({ value }) {
+      const answer = await api.check(`${route}/qos/validate`, change(value));
+      // The change itself reports why it is refused.
+      return [answer.ok && answer];
+    },
+    async run({ value }, query) {
+      await api.patch(`${route}/qos`, change(value), query);
       return `${row.property} ${value === "" ? "is inherited" : "was set"}.`;
     },
   });
@@ -79,22 +80,20 @@ function withRatePeriods(properties) {
   });
 }
 
-/** `route` is the path of the channel, admin or proxy. Values that were set somewhere come first. */
-export function qosTable({ channel, route, properties, admin }) {
-  const rank = ({ own, effective_from }) =>
-    own !== null ? 0 : effective_from !== "default" ? 1 : 2;
+/** `route` is the path of the channel, admin or proxy. */
+export function qosTable({ channel, route, properties, admin, label = "QoS" }) {
   const editButton = (row) =>
     button("Edit", () => edit(route, row), { kind: "quiet small", about: row.property });
   return table({
-    label: "QoS",
-    rows: withRatePeriods(properties).toSorted((a, b) => rank(a) - rank(b)),
+    label,
+    rows: inGroups(withRatePeriods(properties)).flatMap(([, rows]) => rows),
     key: ({ property }) => property,
     columns: [
       [
         "Property",
         ({ property, meaning }) => [h("strong", {}, property), detail(prose(capitalized(meaning)))],
       ],
-      ["Value", ({ effective, unit }) => shown(effective, unit), "tight"],
+      ["Value", valueInForce, "tight"],
       ["From", (row) => origin(row, admin), "tight"],
       may("manage", channel) && ["Actions", editButton, "buttons"],
     ],
@@ -129,7 +128,9 @@ export function qosTab(channel, { query, signal }) {
         ),
         h("select", { "aria-label": "Properties of", onchange }, options(targets, of)),
       ),
-      card({}, qosTable({ channel, route, properties, admin })),
+      inGroups(properties).map(([title, rows]) =>
+        card({ title }, qosTable({ channel, route, admin, properties: rows, label: title })),
+      ),
     ];
   }
   return live({

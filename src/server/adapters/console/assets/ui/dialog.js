@@ -2,12 +2,14 @@
 
 import { consent } from "../lib/api.js";
 import { cluster } from "../lib/cluster.js";
-import { sentence } from "../lib/format.js";
 import { refresh } from "../lib/poll.js";
 import { h } from "./dom.js";
 import { formValues, textField } from "./fields.js";
 import { actions, button, detail, errorNote, errorText, note } from "./parts.js";
 import { toast } from "./toast.js";
+
+/** How long a new question cannot be confirmed. */
+const READING_MS = 600;
 
 let lastId = 0;
 
@@ -24,36 +26,66 @@ export function openDialog(title, content) {
   return dialog;
 }
 
+/** Whether `now` has a loss that `shown` lacks, or more events in one. */
+function losesMore(now, shown) {
+  const lossesOf = (answers) => answers.flatMap((answer) => answer.losses ?? []);
+  const covers = (loss) => (seen) =>
+    ["kind", "channel", "name"].every((key) => seen[key] === loss[key]) && !(loss.events > seen.events);
+  return lossesOf(now).some((loss) => !lossesOf(shown).some(covers(loss)));
+}
+
 /**
- * Asks, and then calls `run` with the values of `fields`. What `run` returns is shown as a message. If
- * it fails, the dialog stays open with the reason. Without fields, the focus starts on `dismiss`.
+ * Asks, and then calls `run(values, query, answers)`. What that returns is shown as a message. If it
+ * fails, the dialog stays open with the reason. Without fields, the focus starts on `dismiss`.
  *
- * `forecast` returns the answers to dry runs. Their warnings are shown at once if it takes no values.
- * Otherwise they are shown at the first submit, and a second one makes the change. The second argument
- * of `run` is the query that accepts their losses.
+ * `forecast` returns the answers to dry runs, each with `warnings` and `losses`. They are shown at once if
+ * it takes no values or `showsAtOnce` is set, and otherwise at the first submit.
+ * `run` gets the answers that the user has seen, and
+ * the query that accepts their losses. With `isBounded`, `run` limits itself to those answers. Otherwise the
+ * forecast is made again before `run`, and the dialog asks again if more would be lost.
  */
-export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = false, forecast, run }) {
+export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = false, ...action }) {
+  const { forecast, showsAtOnce = forecast?.length === 0, isBounded, run } = action;
   const problem = h("div", { class: "problem" });
   const losses = h("div", { role: "status" });
-  let shown = "";
-  let showsLosses = false;
+  const submit = h("button", { class: `button ${danger ? "destructive" : "primary"}` }, verb);
+  const cancel = button(dismiss, () => dialog.close());
+  /** The forecast that the user can see: its `answers`, its `values` as JSON, and how often it has grown. */
+  let shown = null;
+  const keyOf = (values) => JSON.stringify(forecast.length > 0 ? values : {});
+  const read = async (values) => (await forecast(values)).filter(Boolean);
 
-  /** Shows the forecast, and returns whether it has warnings that were not shown before. */
-  async function showForecast(values) {
-    const answers = await forecast(values);
+  function show(answers, values, growths) {
+    shown = { answers, values: keyOf(values), growths };
     const warnings = answers.flatMap((answer) => answer.warnings ?? []);
-    const messages = warnings.map(({ message }) => sentence(message));
-    losses.replaceChildren(...messages.map((message) => note("warn", message)));
-    const hadLosses = showsLosses;
-    showsLosses = answers.some((answer) => answer.losses?.length > 0);
-    const isNew = messages.length > 0 && (JSON.stringify(values) !== shown || (showsLosses && !hadLosses));
-    shown = JSON.stringify(values);
-    return isNew;
+    const line = (warning) => note("warn", h("span", { "data-warning": warning.message }, errorText(warning)));
+    losses.replaceChildren(...warnings.map(line));
+    return warnings.length > 0;
   }
 
-  // A refusal is shown when the request itself is made.
-  if (forecast?.length === 0) showForecast().catch(() => {});
-  const submit = h("button", { class: `button ${danger ? "destructive" : "primary"}` }, verb);
+  /** Returns whether the user has seen all that the change does. If not, it is shown now. */
+  async function isAgreed(values) {
+    if (!forecast) return true;
+    const isSeen = shown?.values === keyOf(values);
+    if (isSeen && isBounded) return true;
+    const answers = await read(values);
+    if (!isSeen) return !show(answers, values, 0) || askAgain("Nothing was changed yet.");
+    // A loss that keeps growing could never be confirmed, so the second question includes its growth.
+    const counted = shown.growths < 2 ? answers : answers.map(withoutCounts);
+    if (!losesMore(counted, shown.answers)) return true;
+    show(answers, values, shown.growths + 1);
+    const growth = shown.growths < 2 ? "" : " It keeps growing, so your answer also covers what is added from now on.";
+    return askAgain(`Nothing was changed, because the loss has grown since you were asked.${growth}`);
+  }
+
+  /** Neither a repeated Enter nor a double click may answer a question that has only just appeared. */
+  async function askAgain(why) {
+    losses.append(h("p", {}, `${why} To go on, press ${verb} again.`));
+    losses.tabIndex = -1;
+    losses.focus();
+    await new Promise((resolve) => setTimeout(resolve, READING_MS));
+    return false;
+  }
 
   async function onsubmit(event) {
     event.preventDefault();
@@ -61,36 +93,57 @@ export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = fa
     problem.replaceChildren();
     try {
       const values = formValues(event.target);
-      if (forecast?.length > 0 && (await showForecast(values))) {
-        losses.append(h("p", {}, `Nothing was changed yet. To go on, press ${verb} again.`));
-        submit.disabled = false;
-        return;
-      }
-      const message = await run(values, consent(showsLosses));
+      if ((await isAgreed(values)) && dialog.open) await carryOut(values);
+    } catch (error) {
+      if (dialog.open) problem.replaceChildren(errorNote(error));
+      (dialog.querySelector("input, textarea, select") ?? submit).focus();
+    }
+    submit.disabled = false;
+  }
+
+  async function carryOut(values) {
+    const answers = shown?.answers ?? [];
+    // What is sent cannot be taken back.
+    cancel.textContent = "Close";
+    try {
+      const message = await run(values, consent(answers.some((answer) => answer.losses?.length > 0)), answers);
       dialog.close();
       if (message) toast(message);
     } catch (error) {
-      if (dialog.open) problem.replaceChildren(errorNote(error));
-      else toast(errorText(error), "bad");
-      submit.disabled = false;
-      (dialog.querySelector("input, textarea, select") ?? submit).focus();
+      if (dialog.open) throw error;
+      toast(errorText(error), "bad");
+    } finally {
+      cancel.textContent = dismiss;
+      refresh();
     }
-    refresh();
   }
 
-  const dialog = openDialog(title, (close) =>
+  const dialog = openDialog(title, () =>
     h(
       "form",
-      { onsubmit },
+      { onsubmit, onkeydown: ignoreHeldEnter },
       cluster.name && detail("Cluster ", h("strong", {}, cluster.name)),
       text && h("p", {}, text),
       fields,
       losses,
       problem,
-      actions(button(dismiss, close), submit),
+      actions(cancel, submit),
     ),
   );
+  if (showsAtOnce) {
+    const values = formValues(dialog.querySelector("form"));
+    submit.disabled = true;
+    read(values)
+      .then((answers) => show(answers, values, 0), (error) => problem.replaceChildren(errorNote(error)))
+      .finally(() => (submit.disabled = false));
+  }
 }
+
+function ignoreHeldEnter(event) {
+  if (event.key === "Enter" && event.repeat) event.preventDefault();
+}
+
+const withoutCounts = ({ losses = [] }) => ({ losses: losses.map((loss) => ({ ...loss, events: null })) });
 
 /** Asks for the name of what is to be destroyed, where a slip would cost much. */
 export function askByName({ label, name, run, ...question }) {
@@ -98,9 +151,9 @@ export function askByName({ label, name, run, ...question }) {
     ...question,
     danger: true,
     fields: textField(label, "typed", { required: true, help: `Type ${name} to confirm.` }),
-    run({ typed }) {
+    run({ typed }, ...rest) {
       if (typed !== name) throw new Error(`the name is ${name}, not ${typed}`);
-      return run();
+      return run({}, ...rest);
     },
   });
 }

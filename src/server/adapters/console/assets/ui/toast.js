@@ -1,5 +1,6 @@
 // Short messages about what an action has done.
 
+import { onWarning } from "../lib/api.js";
 import { refresh } from "../lib/poll.js";
 import { h } from "./dom.js";
 import { errorText, iconButton, note } from "./parts.js";
@@ -7,7 +8,7 @@ import { errorText, iconButton, note } from "./parts.js";
 const SHOWN_MS = 6000;
 const TOASTS_MAX = 4;
 
-/** A message of the tone "bad" stays until it is dismissed. */
+/** Only a message of the tone "good" goes without being dismissed. */
 export function toast(content, tone = "good") {
   const list = document.getElementById("toasts");
   const element = h(
@@ -17,9 +18,16 @@ export function toast(content, tone = "good") {
     iconButton("Dismiss", "close", () => element.remove()),
   );
   list.append(element);
-  if (list.childElementCount > TOASTS_MAX) list.firstChild.remove();
-  if (tone !== "bad") setTimeout(() => element.remove(), SHOWN_MS);
+  if (list.childElementCount > TOASTS_MAX) list.querySelector(".toast:has(.good):not(:last-child)")?.remove();
+  if (tone === "good") setTimeout(() => element.remove(), SHOWN_MS);
 }
+
+onWarning((warning) => {
+  // The question that the user has just answered may have had it.
+  const said = document.querySelectorAll("dialog [data-warning], #toasts [data-warning]");
+  if ([...said].some(({ dataset }) => dataset.warning === warning.message)) return;
+  toast(h("span", { "data-warning": warning.message }, errorText(warning)), "warn");
+});
 
 /** Waits for a change that needs no question, and says how it went. */
 export async function report(request, success) {
