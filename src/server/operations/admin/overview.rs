@@ -185,6 +185,11 @@ fn add_channels(
 ) {
     let visible = machines.all_channels().filter(|channel| is_listed(machines, principal, channel));
     let mut channels: Vec<_> = visible.map(|channel| summary(machines, channel)).collect();
+    let only_read = machines.all_channels().filter(|channel| {
+        let name = channel.name();
+        !name.is_system() && principal.meets(Need::Read(name)) && !principal.meets(Need::View(name))
+    });
+    channels.extend(only_read.map(summary_for_reader));
     channels.iter().for_each(|channel| add(&mut overview.totals, channel));
     let search = query.search.trim().to_ascii_lowercase();
     if !search.is_empty() {
@@ -192,6 +197,17 @@ fn add_channels(
     }
     overview.matched = channels.len() as u64;
     overview.channels = page(channels, query);
+}
+
+/// The right `read` shows no proxy, no setting and no dead letter.
+fn summary_for_reader(channel: &Channel) -> ChannelSummary {
+    let mut counts = ChannelCounts::default();
+    counts.accepted = channel.accepted();
+    counts.retained = channel.retained().events;
+    counts.retained_bytes = channel.retained().bytes;
+    let mut summary = ChannelSummary::new(channel.name().clone(), counts);
+    summary.last_seq = last_seq(channel);
+    summary
 }
 
 fn counts_by_channel(machines: MachinePair<'_>) -> Counts {

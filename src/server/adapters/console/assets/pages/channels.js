@@ -3,12 +3,12 @@
 import { api, path } from "../lib/api.js";
 import { bytes, plural } from "../lib/format.js";
 import { refresh } from "../lib/poll.js";
-import { SYSTEM_CHANNEL, may, mayAnywhere, mayReadDeadLetters } from "../lib/rights.js";
+import { SYSTEM_CHANNEL, mayAnywhere, mayRead, mayReadDeadLetters, mayView } from "../lib/rights.js";
 import { go, href, remember } from "../lib/route.js";
 import { Rates } from "../lib/samples.js";
 import { ask } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
-import { nameField, options, selectField } from "../ui/fields.js";
+import { nameField, options, selectField, textField } from "../ui/fields.js";
 import { live } from "../ui/live.js";
 import { amount, badge, button, card, empty, link, muted, pageHead, perSecond, searchBox, state } from "../ui/parts.js";
 import { PAGE_ROWS, pager, table, wholeNumber } from "../ui/table.js";
@@ -27,15 +27,30 @@ function createChannel() {
   ];
   ask({
     title: "New channel",
-    fields: [nameField(), selectField("Reliability", "reliability", reliabilities)],
+    fields: [
+      nameField(),
+      selectField("Reliability", "reliability", reliabilities),
+      textField("Retention", "retention", { help: "How long its history is kept, such as 7d. Empty: only the newest events." }),
+    ],
     verb: "Create",
-    async run({ name, reliability }) {
-      const qos = reliability === "persistent" ? {} : { event_reliability: reliability };
-      await api.put(path`channels/${name}`, { qos });
+    async run({ name, reliability, retention }) {
+      const route = path`channels/${name}`;
+      // The node answers with success for a channel that exists and has the given properties.
+      const existing = await api.get(route).catch((error) => (error.status === 404 ? null : Promise.reject(error)));
+      if (existing) throw exists(existing);
+      const isBestEffort = reliability === "best_effort";
+      const qos = { event_reliability: isBestEffort ? reliability : undefined, retention: retention || undefined };
+      const channel = await api.put(route, { qos });
+      if (channel.best_effort !== isBestEffort) throw exists(channel);
       go(["channels", name]);
       return `Channel ${name} is ready.`;
     },
   });
+}
+
+function exists({ name, best_effort }) {
+  const error = new Error(`channel ${name} exists, as ${best_effort ? "best-effort" : "persistent"}`);
+  return Object.assign(error, { hint: "choose another name, or open that channel" });
 }
 
 function nameCell({ name, best_effort, full }) {
@@ -60,6 +75,9 @@ function conditionCell({ condition, full, workers, pending }) {
   return state(condition, { ok: "good", abandoned: "warn" }[condition] ?? "bad");
 }
 
+/** The node tells nothing about proxies to one who may only read the events. */
+const ifKnown = (cell) => (channel) => (mayView(channel.name) ? cell(channel) : muted("–"));
+
 function channelTable(channels, rates, search) {
   return table({
     label: "Channels",
@@ -72,13 +90,13 @@ function channelTable(channels, rates, search) {
     columns: [
       ["Channel", nameCell, "name"],
       ["Condition", conditionCell, "tight"],
-      ["Proxies", ({ proxies }) => amount(proxies), "number"],
+      ["Proxies", ifKnown(({ proxies }) => amount(proxies)), "number"],
       ["Workers", ({ workers }) => (workers === undefined ? muted("–") : amount(workers)), "number"],
       ["Published/s", ({ name }) => perSecond(rates[`${name}/accepted`]), "number"],
-      ["Acked/s", ({ name }) => perSecond(rates[`${name}/acked`]), "number"],
+      ["Acked/s", ifKnown(({ name }) => perSecond(rates[`${name}/acked`])), "number"],
       ["Published", ({ accepted }) => amount(accepted), "number"],
-      ["Pending", ({ pending }) => amount(pending), "number"],
-      ["Dead letters", lettersCell, "number"],
+      ["Pending", ifKnown(({ pending }) => amount(pending)), "number"],
+      ["Dead letters", ifKnown(lettersCell), "number"],
       ["Retained", ({ retained }) => amount(retained), "number"],
       ["Size", ({ retained_bytes }) => bytes(retained_bytes), "number"],
     ],
@@ -116,7 +134,7 @@ export function channelsPage({ query, signal }) {
   return [
     pageHead(
       { title: "Channels" },
-      may("consume", SYSTEM_CHANNEL) &&
+      mayRead(SYSTEM_CHANNEL) &&
         h(
           "a",
           { class: "button", href: href(["channels", SYSTEM_CHANNEL, "events"]) },
