@@ -52,7 +52,7 @@ impl Case<'_> {
             ProxyCondition::Stuck => {
                 format!(
                     "A job is stuck: it has run for {}. ",
-                    duration(activity.longest_running_ms)
+                    duration(activity.stuck_ms.unwrap_or(activity.longest_running_ms))
                 )
             }
             ProxyCondition::Failing if activity.lacks_type => {
