@@ -177,6 +177,7 @@ browserTest("an error in a body names its field, and no column", async (open) =>
 
 browserTest("the console works behind TLS and HAProxy, and shows stack traces there", async (open, context) => {
   if (["haproxy", "openssl"].some((tool) => spawnSync(tool, ["-v"]).error)) {
+    assert.ok(!process.env.AQUEDUCT_REQUIRE_TOOLS, "haproxy and openssl are required");
     return context.skip("haproxy or openssl is not installed");
   }
   const url = await startHaproxy(context);

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout_at};
 use self::id::MessageId;
 use self::text::Text;
 use super::accounts::ConsumerPlace;
+use super::browse::may_lack_start;
 use super::browse::selection::Selection;
 use super::error::ErrorBody;
 use super::event::{CloudEvent, ListedEvent};
@@ -207,23 +208,6 @@ async fn attach(
     // position nor `max_consumers`. A new consumer that pulls nothing gets those checks.
     place.puller(channel.clone(), plain().from(Start::Seq(seen.saturating_add(1)))).await?;
     Ok((place.resume(channel.clone(), options, seen).await?, place))
-}
-
-/// Whether events from a time on may be gone. The time of a deleted event is not kept, so only a retained
-/// event just before the start shows that none is.
-async fn may_lack_start(caller: &Caller, channel: &Name, start: Start) -> Result<bool, ApiError> {
-    if !matches!(start, Start::Time(_)) {
-        return Ok(false);
-    }
-    let admin = caller.admin();
-    let mut query = EventQuery::default();
-    (query.from, query.max) = (start, Some(0));
-    let before = admin.events(channel, &query).await?.value.next.saturating_sub(1);
-    if before == 0 {
-        return Ok(false);
-    }
-    query.from = Start::Seq(before);
-    Ok(admin.events(channel, &query).await?.value.next > before)
 }
 
 /// Turns what a subscriber receives into messages.

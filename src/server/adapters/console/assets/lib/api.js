@@ -1,5 +1,7 @@
 // Requests to the HTTP API of the node that served the page.
 
+import { cut } from "./format.js";
+
 /** Longer than the node waits for a leader, so that its own answer comes first. */
 const TIMEOUT_MS = 20_000;
 
@@ -104,7 +106,7 @@ export async function whyNotReady() {
     const response = await fetch("readyz", { cache: "no-store", signal: AbortSignal.timeout(5000) });
     // A reverse proxy answers with a page of its own.
     const isText = response.headers.get("Content-Type")?.startsWith("text/plain");
-    return response.status === 503 && isText ? (await response.text()).trim().slice(0, 1000) : "";
+    return response.status === 503 && isText ? cut((await response.text()).trim(), 1000) : "";
   } catch {
     return "";
   }

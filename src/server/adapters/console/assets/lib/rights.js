@@ -88,12 +88,8 @@ export const mayConsumeProxy = (channel, proxy) => about(channel, proxy).consume
 /** Whether the user may `consume` or `manage` on any channel or proxy. */
 export const mayAnywhere = (right) => general[`${right}_anywhere`];
 
-/**
- * Whether the user may see the events in the dead letters of this proxy, or of some proxy. The
- * second answer stands in for the first until that is known.
- */
-export const mayOpenDeadLetters = (channel, proxy) =>
-  (about(channel, proxy).open_dead_letters ?? about(channel).open_dead_letters) === true;
+/** Whether the user may see the events in the dead letters of this proxy, or of some proxy. */
+export const mayOpenDeadLetters = (channel, proxy) => about(channel, proxy).open_dead_letters === true;
 
 export const mayReadDeadLetters = (channel) => mayOpenDeadLetters(channel) || may("manage", channel);
 

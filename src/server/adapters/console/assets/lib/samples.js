@@ -76,7 +76,7 @@ export class Samples {
   async #load() {
     this.#loadedAt = Date.now();
     const query = { max: 0, last_hour: true, last_hour_of: this.channel };
-    const answer = await api.get("overview", query).catch(() => null);
+    const answer = await api.get("overview", query, { signal: null }).catch(() => null);
     if (!answer?.last_hour) return;
     this.#recorded = answer.last_hour.map((sample) => ({
       time: Date.now() - sample.age_ms,

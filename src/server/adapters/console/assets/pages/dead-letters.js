@@ -3,7 +3,7 @@
 import { api, path } from "../lib/api.js";
 import { getWithEvents } from "../lib/events.js";
 import { ago, bytes, clock, count, plural, visible } from "../lib/format.js";
-import { deadLettersOf, may, mayOpenDeadLetters } from "../lib/rights.js";
+import { deadLettersOf, may, mayOpenDeadLetters, withRights } from "../lib/rights.js";
 import { go } from "../lib/route.js";
 import { ask } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
@@ -168,7 +168,7 @@ export function deadLettersTab(channel, { query, signal }) {
   const panel = sidePanel({
     noun: "Dead letter",
     signal,
-    content: (seq) => letterDetails(channel, seq, close),
+    content: (seq) => withRights(() => letterDetails(channel, seq, close)),
   });
   panel.open(wholeNumber(query.seq) || null);
 

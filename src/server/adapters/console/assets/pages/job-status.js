@@ -1,7 +1,7 @@
 // The state of one job, as the cluster gives it to all clients.
 
 import { api } from "../lib/api.js";
-import { visible } from "../lib/format.js";
+import { cut, visible } from "../lib/format.js";
 import { openDialog } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { actions, badge, button, facts } from "../ui/parts.js";
@@ -19,7 +19,7 @@ function valueView({ event, body_base64 }) {
   const bytes = Uint8Array.from(atob(body_base64), (letter) => letter.charCodeAt(0));
   if ("data_base64" in event) return `${bytes.length} bytes that are not text`;
   const text = new TextDecoder().decode(bytes);
-  const shown = text.length > SHOWN_MAX ? `${text.slice(0, SHOWN_MAX)}…` : text;
+  const shown = cut(text, SHOWN_MAX);
   return h("pre", { class: "body", tabindex: 0 }, visible(shown));
 }
 
