@@ -31,6 +31,9 @@ async function own(channel, name) {
 async function editRetention(open, channel) {
   await api("PUT", `channels/${channel}`, { qos: { retention: "1d" } });
   await publish(channel, 5);
+  // The question has other words while the events are younger than that.
+  const forecast = () => api("POST", `channels/${channel}/qos/validate`, { retention: "1s" });
+  await until(async () => (await forecast()).losses[0]?.message.includes("deletes 5 events"));
   const tab = await open(`channels/${channel}/qos`);
   await edit(tab, "retention");
   await tab.find("dialog").getByLabel("Value").fill("1s");
