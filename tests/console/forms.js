@@ -1,7 +1,7 @@
 // Forms change only what was edited, and the cluster's pages drop no warning and call nothing unknown zero.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { connect, createServer } from "node:net";
@@ -17,6 +17,8 @@ const closed = (tab) => tab.find("dialog").waitFor({ state: "detached" });
 const toast = (tab, text) => tab.page.locator("#toasts").getByText(text).first().waitFor();
 
 const scratch = await mkdtemp(join(tmpdir(), "aqueduct-forms-"));
+const tokenFile = join(scratch, "client.token");
+await writeFile(tokenFile, rootToken, { mode: 0o600 });
 const stops = [];
 after(async () => {
   await Promise.all(stops.map((stop) => stop()));
@@ -144,6 +146,22 @@ browserTest("a schedule that is edited or set again keeps all its other values",
   assert.deepEqual(await others(), before);
 });
 
+browserTest("an edited schedule keeps fields and headers with integers above 2^53", async (open) => {
+  const big = "9007199254740993";
+  const run = (...words) => execFileSync(binary, [...words, "--servers", hub.listen, "--token-file", tokenFile], { encoding: "utf8" });
+  await hub.api("PUT", "channels/ledger");
+  await hub.api("PUT", "channels/ledger/proxies/reader");
+  run("cron", "set", "ledger", "close", "@yearly", "--field", `account=${big}`, "--header", `batch=-${big}`);
+  const tab = await open("channels/ledger/schedules", { node: { ...nodes[0], url: hub.url } });
+  await pressInRow(tab, "close", "Edit");
+  await tab.answer("Save", { Schedule: "@monthly", Type: "month.ended", Data: big });
+  await tab.row("close").getByText("@monthly").waitFor();
+
+  await hub.api("POST", "channels/ledger/schedules/close/run");
+  const received = run("sub", "ledger", "--name", "reader", "--max", "1", "--output", "jsonl");
+  for (const value of ['"month.ended"', `"account":${big}`, `"batch":-${big}`]) assert.ok(received.includes(value), received);
+});
+
 browserTest("a schedule's text keeps its format, and one who cannot read it is warned", async (open) => {
   const route = "channels/lists/schedules/rows";
   await api("PUT", "channels/lists");
@@ -223,6 +241,73 @@ browserTest("a paused bridge with a backlog is an alarm, and Edit names what it 
   await api("DELETE", "bridges/hq");
 });
 
+browserTest("Edit bridge changes destinations, types and filters, and sends only what was edited", async (open) => {
+  const legs = [
+    { way: "export", local: "sales", types: ["sale.*"], filter: "type <> 'a'" },
+    { way: "export", local: "stock", filter: "type <> 'b'\nAND type <> 'c'" },
+    { way: "import", local: "rates", types: ["rate.set"], filter: "type <> 'd'" },
+  ];
+  await addBridge("branch", legs);
+  for (const name of ["sales.eu", "rates.hq", "refunds"]) for (const call of [api, hub.api]) await call("PUT", `channels/${name}`);
+  await api("PATCH", "bridges/branch", { priorities: { 1: 2, 3: 4 }, qos: { rate_limit: 50, max_deliveries: 9 } });
+  const tab = await open("clusters");
+  const ofLeg = (leg, label) => tab.find("group", leg).getByLabel(label, { exact: true });
+  await pressInRow(tab, "sales", "Edit");
+  const shown = ["Destination", "Types", "Filter"].map((label) => ofLeg("export sales", label).inputValue());
+  assert.deepEqual(await Promise.all(shown), ["sales", "sale.*", "type <> 'a'"]);
+
+  await ofLeg("export sales", "Destination").fill("sales.eu");
+  await ofLeg("export sales", "Types").fill("sale.made, sale.undone");
+  await field(tab, "Export").fill("sales, stock, refunds");
+  await ofLeg("export refunds", "Filter").fill("type = 'refund'");
+  await ofLeg("import rates", "Destination").fill("rates.hq");
+  for (const label of ["Types", "Filter"]) await ofLeg("import rates", label).fill("");
+  const sent = tab.page.waitForRequest((one) => one.method() === "PATCH" && !one.postDataJSON().dry_run);
+  await tab.answer("Save", { "Known as": "lille", Priorities: "3=4, 5=-1", QoS: "max_deliveries=9, ack_wait=45s" });
+  assert.deepEqual((await sent).postDataJSON(), {
+    known_as: "lille",
+    priorities: { 1: 1, 5: -1 },
+    qos: { rate_limit: null, ack_wait: "45s" },
+    remove_exports: [],
+    legs: [
+      { way: "export", channel: "sales", destination: "sales.eu", types: ["sale.made", "sale.undone"] },
+      { way: "export", channel: "refunds", filter: "type = 'refund'" },
+      { way: "import", channel: "rates", destination: "rates.hq", types: [], filter: "" },
+    ],
+  });
+  await closed(tab);
+  const { filters } = await api("GET", "bridges/branch");
+  assert.deepEqual(filters.map(({ local, remote, filter }) => [local, remote, filter]).sort(), [
+    ["rates.hq", "rates", null],
+    ["refunds", "refunds", "type = 'refund'"],
+    ["sales", "sales.eu", legs[0].filter],
+    ["stock", "stock", legs[1].filter],
+  ]);
+  await api("DELETE", "bridges/branch");
+});
+
+browserTest("Edit bridge names what a filter drops, and brings back no removed channel", async (open) => {
+  await addBridge("depot", [{ way: "export", local: "parcels" }, { way: "export", local: "pallets" }]);
+  await api("POST", "bridges/depot/pause");
+  for (const type of ["sent", "lost", "lost"]) await api("POST", `channels/parcels/events?type=${type}`, "waits");
+  const tab = await open("clusters");
+  const filterOf = (channel) => tab.find("group", `export ${channel}`).getByLabel("Filter");
+  await pressInRow(tab, "parcels", "Edit");
+  await api("PATCH", "bridges/depot", { remove_exports: ["pallets"] });
+  await filterOf("pallets").fill("type = 'sent'");
+  await tab.answer("Save");
+  await tab.alerts("The export of pallets was removed meanwhile");
+
+  await filterOf("pallets").fill("");
+  await filterOf("parcels").fill("type = 'sent'");
+  await tab.answer("Save");
+  await tab.confirm("Save", "drops up to 3 events");
+  await closed(tab);
+  const { filters } = await api("GET", "bridges/depot");
+  assert.deepEqual(filters.map(({ local, filter }) => [local, filter]), [["parcels", "type = 'sent'"]]);
+  await api("DELETE", "bridges/depot");
+});
+
 browserTest("the lag behind a cut link is unknown, and removing the member names its proxy", async (open) => {
   const link = await linkTo(hub.listen);
   const { token } = await hub.api("POST", "clusters", { name: "paris", consume: ["prices"] });
@@ -244,8 +329,6 @@ browserTest("the lag behind a cut link is unknown, and removing the member names
 });
 
 browserTest("only draining a pool's last host warns", async (open) => {
-  const tokenFile = join(scratch, "client.token");
-  await writeFile(tokenFile, rootToken, { mode: 0o600 });
   const flags = ["--pool", "api", "--listen", "127.0.0.1:0", "--servers", hub.listen, "--token-file", tokenFile];
   for (const name of ["api1", "api2"]) start("agent", "--name", name, ...flags);
   await until(async () => (await hub.api("GET", "hosts")).hosts.filter(({ pool, weight }) => pool && weight > 0).length, 2);
