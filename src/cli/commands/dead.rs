@@ -10,7 +10,7 @@ use super::jobs::add_identities;
 use super::receive::{add_event, body_lines, rfc3339};
 use crate::args::{Common, Dead, DeadLetterSelection};
 use crate::server::reports::{
-    IdentifiedLetter, IdentifiedLetters, LetterAction, LettersTaken, find_letters, identify_letters,
+    IdentifiedLetter, IdentifiedLetters, LetterAction, LettersTaken, find_letters, identify_letters, replay_warnings,
 };
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
@@ -34,8 +34,9 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
             let (shown, readable) = show(&answer.value)?;
             output::result(common.output, &shown, |_| readable);
         }
-        Dead::Replay { letters, to_all } => {
-            let action = LetterAction::Replay { to_all: *to_all };
+        Dead::Replay { letters, to_all, yes } => {
+            confirm_replay(&admin, letters, *to_all, *yes).await?;
+            let action = LetterAction::Replay { to_all: *to_all, through: Seq::MAX };
             return apply(common, &admin, letters, action).await;
         }
         Dead::Drop { letters, yes } => {
@@ -48,6 +49,18 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Warns of what the replay may lose, and then asks at a terminal.
+async fn confirm_replay(admin: &Admin, selection: &DeadLetterSelection, to_all: bool, yes: bool) -> Result<(), Failure> {
+    let named: SeqRanges = selection.letters.iter().copied().collect();
+    let which = (&selection.matching.filter(), Some(named.count()).filter(|count| *count > 0));
+    let warnings = replay_warnings(admin, &selection.channel, which, to_all).await;
+    warnings.iter().for_each(|(message, hint)| output::warn(message, hint));
+    if !warnings.is_empty() && confirm::is_wanted(yes) {
+        confirm::ask("Replay the dead letters all the same?", "nothing was replayed").await?;
+    }
+    Ok(())
 }
 
 /// Asks, and returns the highest sequence that the question has counted.

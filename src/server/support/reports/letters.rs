@@ -1,7 +1,7 @@
 //! Replays or drops all dead letters that match a filter.
 //!
 //! Each letter that goes makes room for a spent job, which then becomes a letter. A replay goes on to those. A
-//! drop only counts them, because its user has not seen them.
+//! drop, or a replay up to a sequence, only counts them, because its user has not seen them.
 
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub enum LetterAction {
     Replay {
         /// Offer the events to all proxies.
         to_all: bool,
+        /// Letters with a higher sequence are not among "all". Unless it is `Seq::MAX`, nor are spent jobs.
+        through: Seq,
     },
     Drop {
         /// Letters with a higher sequence are not among "all".
@@ -61,14 +63,17 @@ impl LetterAction {
         letters: &SeqRanges,
     ) -> Result<Answer<DeadLettersDone>, AdminError> {
         match self {
-            LetterAction::Replay { to_all } => admin.replay_letters(channel, letters, to_all).await,
+            LetterAction::Replay { to_all, .. } => {
+                admin.replay_letters(channel, letters, to_all).await
+            }
             LetterAction::Drop { .. } => admin.drop_letters(channel, letters).await,
         }
     }
 
     /// Whether the action applies to the letter with this sequence.
     pub fn includes(self, seq: Seq) -> bool {
-        !matches!(self, LetterAction::Drop { through } if seq > through)
+        let (LetterAction::Replay { through, .. } | LetterAction::Drop { through }) = self;
+        seq <= through
     }
 
     /// Applies the action to all letters that match. It ends although replayed jobs fail again, and at a
@@ -113,7 +118,7 @@ impl Run<'_> {
         let DeadLettersDone { replayed, dropped, unknown, .. } = self.taken.done;
         let gone = replayed + dropped + unknown;
         let first_replay = self.taken.done.outcomes.iter().find_map(|outcome| outcome.first_seq);
-        if let Some(end) = first_replay.filter(|_| has_room) {
+        if let Some(end) = first_replay.filter(|_| has_room && self.action.includes(Seq::MAX)) {
             self.replay_spent(before, end).await?;
         }
         let mut now = self.page(1).await?;

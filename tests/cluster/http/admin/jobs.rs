@@ -237,6 +237,18 @@ async fn a_worker_that_has_a_job_but_no_connection_is_busy_not_absent() {
 }
 
 #[tokio::test]
+async fn a_replay_leaves_the_dead_letters_after_through() {
+    let (cluster, http, _) = with_jobs(1).await;
+    must(&cluster, "jobs give-up default w 1 2").await;
+    let lines = r#"
+        POST C/dead-letters/replay {"seqs":[2],"through":1} -> 200 {"replayed":0}
+        POST C/dead-letters/replay {"all":true,"through":1} -> 200 {"replayed":1}
+        GET C/dead-letters -> 200 {"matched":1,"letters":[{"seq":2}]}
+    "#;
+    script(&http, lines).await;
+}
+
+#[tokio::test]
 async fn dead_letters_are_selected_limited_and_followed_to_their_replays() {
     let (cluster, http, _) = with_jobs(1).await;
     must(&cluster, "proxy create default x --from all").await;

@@ -7,6 +7,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::losses::Outlook;
 use super::{Admin, Reply, not_found_if, ok, split, with};
 use crate::adapters::http::event::{CloudEvent, body_base64};
 use crate::adapters::http::extract::{Json, Path, Query};
@@ -15,13 +16,13 @@ use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::core::filter::Origin;
 use crate::support::reports::{
-    IdentifiedLetters, LetterAction, LettersTaken, find_letters, identify_letters,
+    IdentifiedLetters, LetterAction, LettersTaken, find_letters, identify_letters, replay_warnings,
 };
 use crate::types::limits::{
     DEAD_LETTER_SUFFIX, DEAD_LETTERS_PER_COMMAND_MAX as PAGE_MAX, FRAME_BYTES_MAX,
 };
-use crate::types::{Code, EventBytes, Name, Rejection, Seq, SeqRanges, Start};
-use crate::wire::admin::{Answer, DeadLetterFilter, DeadLetterReport, DeadLettersDone, EventQuery};
+use crate::types::{Code, EventBytes, Forecast, Name, Rejection, Seq, SeqRanges, Start};
+use crate::wire::admin::{Answer, DeadLetterFilter, DeadLetterReport, EventQuery};
 
 /// The length of a list, unless the request says so.
 const PAGE: u64 = 100;
@@ -141,6 +142,9 @@ struct ReplayRequest {
     /// Leave the dead letters with a higher sequence, such as those that came after you looked, and the jobs
     /// that wait for room.
     through: Option<u64>,
+    /// Changes nothing, and answers only with `dry_run`, `losses` and `warnings`. The warnings name the limits and
+    /// filters that may drop events.
+    dry_run: Option<bool>,
 }
 
 /// Publish dead letters again on their channel
@@ -148,52 +152,23 @@ struct ReplayRequest {
 /// The status is 200 even if some are unknown or refused: look at `unknown` and `refused`.
 #[utoipa::path(post, path = "/v1/channels/{channel}/dead-letters/replay", tag = "dead letters",
     request_body(content = ReplayRequest, description = "The dead letters."),
-    responses((status = 200, description = "What became of them.", body = Answer<LettersTaken>)))]
+    responses((status = 200, description = "What became of them.", body = Answer<Warned<LettersTaken>>)))]
 async fn replay_dead_letters(
     caller: Caller,
     Path(channel): Path<Name>,
     Json(body): Json<ReplayRequest>,
 ) -> Reply {
-    let action = LetterAction::Replay { to_all: body.to_all.unwrap_or(false) };
+    let (to_all, through) = (body.to_all.unwrap_or(false), body.through.unwrap_or(Seq::MAX));
+    let action = LetterAction::Replay { to_all, through };
     let filter = DeadLetterFilter::new(body.proxy, body.reason);
-    let (admin, mut seqs) = (caller.admin(), body.seqs);
-    if let Some(through) = body.through {
-        if let Some(seqs) = &mut seqs {
-            seqs.retain(|seq| *seq <= through);
-        } else if body.all.unwrap_or(false) || !filter.is_empty() {
-            return replay_through(action, &admin, &channel, &filter, through).await;
-        }
+    let (admin, mut outlook) = (caller.admin(), Outlook::from(Forecast::default()));
+    let named = body.seqs.as_ref().map(|seqs| seqs.len() as u64);
+    outlook.warnings.add_all(replay_warnings(&admin, &channel, (&filter, named), to_all).await);
+    if body.dry_run == Some(true) {
+        return outlook.dry_run();
     }
-    apply(action, &admin, &channel, seqs, body.all, &filter).await
-}
-
-/// Replays the letters up to `through` that match. It ends at a full channel.
-async fn replay_through(
-    action: LetterAction,
-    admin: &Admin,
-    channel: &Name,
-    filter: &DeadLetterFilter,
-    through: Seq,
-) -> Reply {
-    let (head, mut found) = split(find_letters(admin, channel, filter, 0, PAGE_MAX as u32).await?);
-    let mut done = DeadLettersDone::new(found.list.ledger.dead_channel.clone());
-    loop {
-        found.list.letters.retain(|letter| letter.seq <= through);
-        let Some(last) = found.list.letters.last().map(|letter| letter.seq) else { break };
-        let letters: SeqRanges = found.list.letters.iter().map(|letter| letter.seq).collect();
-        let taken = action.apply_to(admin, channel, &letters).await;
-        let outcomes = taken.map_err(|error| stopped((error, done.replayed)))?.value.outcomes;
-        let is_full = outcomes
-            .iter()
-            .any(|outcome| outcome.error.as_ref().is_some_and(|error| error.code.retryable()));
-        outcomes.into_iter().for_each(|outcome| done.add(outcome));
-        if is_full {
-            break;
-        }
-        let more = find_letters(admin, channel, filter, last + 1, PAGE_MAX as u32).await;
-        found = more.map_err(|error| stopped((error, done.replayed)))?.value;
-    }
-    ok(&with(&head, LettersTaken::from(done)))
+    let (head, taken) = split(apply(action, &admin, &channel, body.seqs, body.all, &filter).await?);
+    ok(&with(&head, outlook.warnings.about(taken)))
 }
 
 /// The error of a request that has already taken `count` letters.
@@ -237,7 +212,7 @@ async fn drop_dead_letters(
 ) -> Reply {
     let filter = DeadLetterFilter::new(body.proxy, body.reason);
     let action = LetterAction::Drop { through: body.through.unwrap_or(Seq::MAX) };
-    apply(action, &caller.admin(), &channel, body.seqs, body.all, &filter).await
+    ok(&apply(action, &caller.admin(), &channel, body.seqs, body.all, &filter).await?)
 }
 
 async fn apply(
@@ -247,7 +222,7 @@ async fn apply(
     seqs: Option<Vec<Seq>>,
     all: Option<bool>,
     filter: &DeadLetterFilter,
-) -> Reply {
+) -> Result<Answer<LettersTaken>, ApiError> {
     let hint = r#"send {"seqs":[1,2]}, {"all":true}, or `proxy` and `reason` in place of `all`"#;
     match (seqs, all.unwrap_or(false) || !filter.is_empty()) {
         (Some(seqs), false) if seqs.len() as u64 > PAGE_MAX => {
@@ -256,9 +231,10 @@ async fn apply(
         }
         (Some(seqs), false) => {
             let letters: SeqRanges = seqs.into_iter().filter(|seq| action.includes(*seq)).collect();
-            ok(&action.apply_to(admin, channel, &letters).await?)
+            let (head, done) = split(action.apply_to(admin, channel, &letters).await?);
+            Ok(with(&head, done.into()))
         }
-        (None, true) => ok(&action.apply_to_all(admin, channel, filter).await.map_err(stopped)?),
+        (None, true) => Ok(action.apply_to_all(admin, channel, filter).await.map_err(stopped)?),
         _ => Err(ApiError::malformed("the body needs either `seqs` or `all`").hint(hint)),
     }
 }
