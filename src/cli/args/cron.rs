@@ -14,7 +14,9 @@ pub enum Cron {
     /// Create or replace a schedule, and show its next three times
     #[command(
         after_help = "Each event has the id NAME@TIME. After an outage only the latest time is \
-        published, and the others count as missed.
+        published, and the others count as missed. A schedule that exists is replaced as a whole, so \
+        give its body and its flags again. If you leave one out, a terminal is asked first, and a \
+        script gets a warning.
 
 Examples:
   aqueduct cron set reports nightly '30 2 * * MON-FRI' build --zone Europe/Berlin
@@ -108,4 +110,7 @@ pub struct CronSet {
     /// Expire each event this long after it is published.
     #[arg(long, alias = "ttl", value_name = "DURATION", value_parser = event_timeout)]
     pub event_timeout: Option<u32>,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    pub yes: bool,
 }

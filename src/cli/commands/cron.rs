@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::value::RawValue;
+use serde_json::{Map, Value};
 
-use crate::args::{Common, Cron, CronSet};
+use crate::args::{Common, Cron, CronSet, ScheduleName};
+use crate::client::AdminError;
+use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
-use crate::support::{connect, output};
+use crate::support::{confirm, connect, output};
 use crate::types::limits::SCHEDULE_EVENT_BYTES_MAX;
-use crate::types::{Event, advice};
+use crate::types::{CloudDefaults, Event, advice};
 use crate::wire::admin::{Answer, ScheduleReport, ScheduleSpec};
 
 /// One schedule, as the HTTP API shows it.
@@ -46,7 +49,7 @@ pub async fn run(common: &Common, command: &Cron) -> Result<Exit, Failure> {
             output::result(common.output, &answer, |_| text);
             return Ok(Exit::Ok);
         }
-        Cron::Set(set) => admin.set_schedule(&set.of.channel, &set.of.name, &spec(set)?).await?,
+        Cron::Set(set) => set_schedule(&admin, set).await?,
         Cron::Show(of) => admin.schedule(&of.channel, &of.name).await?,
         Cron::Pause(of) => admin.pause_schedule(&of.channel, &of.name, true).await?,
         Cron::Resume(of) => admin.pause_schedule(&of.channel, &of.name, false).await?,
@@ -58,7 +61,70 @@ pub async fn run(common: &Common, command: &Cron) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-fn spec(flags: &CronSet) -> Result<ScheduleSpec, Failure> {
+/// Sets a schedule. Scripts rely on a replacement of the whole, so what it drops is named and not kept.
+async fn set_schedule(admin: &Admin, flags: &CronSet) -> Result<Answer<ScheduleReport>, Failure> {
+    let ScheduleName { channel, name } = &flags.of;
+    let event = event(flags)?;
+    let spec = spec(flags, &event)?;
+    let dropped = match admin.schedule(channel, name).await {
+        Ok(old) => left_out(&old.value, flags, &event).join(", "),
+        // It is new, or the change will be refused too.
+        Err(AdminError::Refused(_)) => String::new(),
+        Err(error) => return Err(error.into()),
+    };
+    let asks = !dropped.is_empty() && confirm::is_wanted(flags.yes);
+    if asks {
+        let question = format!(
+            "schedule '{name}' of channel '{channel}' loses what you have not given again: {}. Replace it?",
+            output::escape(&dropped)
+        );
+        confirm::ask(&question, "the schedule was not changed").await?;
+    }
+    let answer = admin.set_schedule(channel, name, &spec).await?;
+    if !dropped.is_empty() && !asks && answer.value.changed {
+        let message = format!(
+            "schedule '{name}' has lost what you have not given again: {}",
+            output::escape(&dropped)
+        );
+        output::warn(&message, "to keep these, set it again with its body and all its flags");
+    }
+    Ok(answer)
+}
+
+/// Names what `old` has, and the flags with their `event` do not give.
+fn left_out(old: &ScheduleReport, flags: &CronSet, event: &Event) -> Vec<String> {
+    let attributes = old.cloud_event.as_ref().and_then(|json| serde_json::from_str(json).ok());
+    let mut names = match attributes {
+        Some(old) => attributes_left_out(old, event, flags.body.is_some() || flags.file.is_some()),
+        None => vec!["any data and attributes of its event, which you cannot read".into()],
+    };
+    let has_zone = flags.zone.is_some() || flags.schedule.to_uppercase().contains("TZ=");
+    names.extend((old.zone != "UTC" && !has_zone).then(|| format!("--zone {}", old.zone)));
+    names.extend((old.no_overlap && !flags.no_overlap).then(|| "--no-overlap".into()));
+    let deadline_ms = old.deadline_ms.filter(|_| flags.deadline.is_none());
+    names.extend(deadline_ms.map(|ms| format!("--deadline {ms}ms")));
+    names
+}
+
+/// The members of the CloudEvent `old` that `new` leaves at their defaults.
+fn attributes_left_out(old: Map<String, Value>, new: &Event, has_body: bool) -> Vec<String> {
+    let members = |event: &Event| event.to_cloud_event(CloudDefaults::in_channel(event, 0, ""));
+    let (new, bare) = (members(new), members(&Event::of_body("")));
+    let is_left_out = |(name, value): &(String, Value)| match name.as_str() {
+        // The cluster sets the first two, and the third follows from the data.
+        "id" | "time" | "datacontenttype" => false,
+        "data" | "data_base64" if has_body => false,
+        // This is the channel's source.
+        "source" if value.as_str().is_some_and(|s| s.ends_with(CloudDefaults::OWN_ID_SUFFIX)) => {
+            false
+        }
+        _ => Some(value) != bare.get(name) && new.get(name) == bare.get(name),
+    };
+    let left_out = old.into_iter().filter(is_left_out);
+    left_out.map(|(name, _)| format!("its {}", name.trim_end_matches("_base64"))).collect()
+}
+
+fn event(flags: &CronSet) -> Result<Event, Failure> {
     let mut event = match &flags.file {
         Some(path) => Event::of_body(read_body(path)?),
         None => Event::of_body(flags.body.clone().unwrap_or_default()),
@@ -72,8 +138,12 @@ fn spec(flags: &CronSet) -> Result<ScheduleSpec, Failure> {
     if let Some(key) = &flags.key {
         event = event.with_key(key);
     }
-    let mut spec = ScheduleSpec::new(&flags.schedule, &event)
-        .map_err(|why| Failure::usage(why.to_string()))?;
+    Ok(event)
+}
+
+fn spec(flags: &CronSet, event: &Event) -> Result<ScheduleSpec, Failure> {
+    let mut spec =
+        ScheduleSpec::new(&flags.schedule, event).map_err(|why| Failure::usage(why.to_string()))?;
     spec.zone = flags.zone.clone().unwrap_or_default();
     spec.no_overlap = flags.no_overlap;
     spec.deadline_ms = flags.deadline.map(|seconds| (seconds * 1000.0).round() as u64);
