@@ -199,6 +199,9 @@ async fn discards_are_reported_and_the_lag_of_a_cut_import_is_not_known() {
     let is_reported = |s: &Value| details(s)["discarded"] == 15 && details(s)["lag_known"] == false;
     let status = site.until("the discards are reported", is_reported).await;
     assert_eq!(status["bridges"][0]["lag_events"], 10);
+    let shown = both(&site.run(&["bridge", "show", "hq"]).await);
+    let is_unknown = |line: &str| line.contains("import") && line.contains("unknown");
+    assert!(shown.lines().any(is_unknown), "{shown}");
     assert!(details(&status)["last_error_ms"].is_u64(), "{status:#}");
     assert!(site.logs().lines().any(|line| line.contains("hq") && line.contains("connecting")));
 }

@@ -18,7 +18,7 @@ use crate::support::token::{self, write_line};
 use crate::support::{connect, output};
 use crate::types::{ChannelSet, Code, MemberCluster, Name, TokenDigest, advice};
 use crate::wire::admin::{
-    Answer, ClusterEntry, ClusterList, ClusterReport, MemberDetailList, MemberDetails,
+    Answer, BridgeLag, ClusterEntry, ClusterList, ClusterReport, MemberDetailList, MemberDetails,
 };
 
 /// Runs a `clusters` command.
@@ -46,6 +46,9 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
                     permissions_text(name, &known.publish, &known.consume, relay)
                 })
             });
+            if let Some(consume) = consume {
+                warn_of_proxies(&admin, name, consume).await;
+            }
         }
         Clusters::Rotate { name, overlap, token_out } => {
             let overlap = connect::seconds("--overlap", *overlap)?;
@@ -66,9 +69,7 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
             output::result(common.output, &answer, |_| {
                 format!("removed {name}: its own token, if any, is revoked")
             });
-            if let Some((message, hint)) = member_proxies_warning(&admin, name).await {
-                output::warn(&message, &hint);
-            }
+            warn_of_proxies(&admin, name, &ChannelSet::default()).await;
         }
         Clusters::Reseed { name } => {
             let answer = admin.reseed_cluster(name).await?;
@@ -288,12 +289,34 @@ fn table(answer: &Answer<ClusterList>, details: &MemberDetailList) -> String {
     format!("{table}{}", refusals.collect::<String>())
 }
 
+async fn warn_of_proxies(admin: &Admin, member: &Name, consume: &ChannelSet) {
+    if let Some((message, hint)) = member_proxies_warning(admin, member, consume).await {
+        output::warn(&message, &hint);
+    }
+}
+
 /// The releases that the cluster's nodes run; several during an upgrade.
 fn versions(report: &ClusterReport) -> String {
     let versions = report.nodes.iter().map(|node| node.version.as_str());
     let known: BTreeSet<&str> =
         versions.chain([report.version.as_str()]).filter(|version| !version.is_empty()).collect();
     known.into_iter().collect::<Vec<_>>().join(", ")
+}
+
+/// A member's bridge with its lag. `silent_ms` is the age of a report that is no longer current.
+fn bridge_text(bridge: &BridgeLag, silent_ms: Option<u64>) -> String {
+    let BridgeLag { name, state, lag_events, lag_s } = bridge;
+    // A bridge that is not connected cannot count what waits for its imports.
+    let is_cut = matches!(state.as_str(), "connecting" | "unknown");
+    let lag = match silent_ms {
+        Some(ms) => format!("lag {}", output::unknown_for(ms / 1000)),
+        // Without known events, the age is the time since the source has last reported.
+        None if is_cut && *lag_events == 0 => format!("lag {}", output::unknown_for(*lag_s)),
+        None if is_cut => format!("lag unknown, last {lag_events} events"),
+        None => format!("{lag_events} events, {lag_s} s behind"),
+    };
+    let state = if state.is_empty() { "" } else { &format!("{state}, ") };
+    format!("{name}: {state}{lag}")
 }
 
 fn row(cluster: &ClusterEntry) -> Vec<String> {
@@ -303,21 +326,19 @@ fn row(cluster: &ClusterEntry) -> Vec<String> {
         false => format!("{name} (client token)"),
     };
     let report = cluster.report.as_ref();
+    // Bridges report every few seconds.
+    let silent = cluster.last_seen_ms.is_none_or(|ms| ms > SILENT_AFTER_MS);
     let nodes = report.map(|report| {
         let healthy = report.nodes.iter().filter(|node| node.state == "healthy").count();
         let unhealthy = report.nodes.iter().filter(|node| node.state != "healthy");
         let unhealthy: String =
             unhealthy.map(|node| format!(", node {} {}", node.id, node.state)).collect();
-        // Bridges report every few seconds.
-        let silent = cluster.last_seen_ms.is_none_or(|ms| ms > SILENT_AFTER_MS);
         let was = if silent { "silent; was " } else { "" };
         format!("{was}{healthy} of {} healthy{unhealthy}", report.nodes.len())
     });
     let bridges = report.map(|report| {
-        let lag = |b: &crate::wire::admin::BridgeLag| {
-            let state = if b.state.is_empty() { "" } else { &format!("{}, ", b.state) };
-            format!("{}: {state}{} events, {} s behind", b.name, b.lag_events, b.lag_s)
-        };
+        let silent_ms = cluster.last_seen_ms.filter(|_| silent);
+        let lag = |bridge| bridge_text(bridge, silent_ms);
         report.bridges.iter().map(lag).collect::<Vec<_>>().join("; ")
     });
     vec![
@@ -330,4 +351,23 @@ fn row(cluster: &ClusterEntry) -> Vec<String> {
         bridges.unwrap_or_else(none),
         output::count(cluster.refused),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lag_of_a_silent_member_or_a_cut_bridge_is_unknown() {
+        for (state, lag_events, silent_ms, wanted) in [
+            ("running", 5, None, "5 events, 40 s behind"),
+            ("running", 0, Some(90_000), "lag unknown for 90 s"),
+            ("connecting", 0, None, "lag unknown for 40 s"),
+            ("connecting", 5, None, "lag unknown, last 5 events"),
+        ] {
+            let name = Name::default_channel();
+            let bridge = BridgeLag { name, state: state.into(), lag_events, lag_s: 40 };
+            assert_eq!(bridge_text(&bridge, silent_ms), format!("default: {state}, {wanted}"));
+        }
+    }
 }

@@ -225,6 +225,11 @@ pub fn millis(times: &[u64]) -> String {
     format!("{} ms", times.join(", "))
 }
 
+/// Stands for a figure that was last known so many seconds ago, where 0 gives no time.
+pub fn unknown_for(seconds: u64) -> String {
+    if seconds == 0 { "unknown".into() } else { format!("unknown for {seconds} s") }
+}
+
 /// Formats a count with thousands separators.
 pub fn count(n: u64) -> String {
     let digits = n.to_string();

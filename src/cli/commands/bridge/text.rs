@@ -25,13 +25,14 @@ pub fn table(bridges: &[BridgeReport], details: &BTreeMap<Name, BridgeDetails>) 
     ]);
     for bridge in bridges {
         let is_known = details.get(&bridge.name).is_none_or(|details| details.lag_known);
+        let (lag_events, lag_time) = lag(bridge.lag_events, bridge.lag_s, is_known);
         let failed_ms = details.get(&bridge.name).and_then(|details| details.last_error_ms);
         table.add_row(vec![
             bridge.name.to_string(),
             bridge.peer_cluster.map_or("unknown".into(), |cluster| cluster.to_string()),
             bridge.state.clone(),
-            lag(output::count(bridge.lag_events), is_known),
-            lag(format!("{:.1} s", bridge.lag_s), is_known),
+            lag_events,
+            lag_time,
             output::count(bridge.sent),
             output::count(bridge.settled),
             output::count(bridge.deduplicated),
@@ -57,9 +58,14 @@ fn dated(error: &str, at_ms: Option<u64>) -> String {
     at_ms.map_or_else(|| error.to_owned(), |ms| format!("{}: {error}", output::time(ms)))
 }
 
-/// A figure of the lag. One that the source has not just reported is marked.
-fn lag(figure: String, is_known: bool) -> String {
-    if is_known { figure } else { format!("{figure} (estimate)") }
+/// The events and the time of a lag. One that the source has not just reported is marked.
+fn lag(events: u64, seconds: f64, is_known: bool) -> (String, String) {
+    if !is_known && events == 0 {
+        // Without known events, the age is the time since the source has last reported.
+        return ("unknown".into(), output::unknown_for(seconds as u64));
+    }
+    let mark = if is_known { "" } else { " (estimate)" };
+    (output::count(events) + mark, format!("{seconds:.1} s{mark}"))
 }
 
 /// Formats one bridge with its legs.
@@ -76,13 +82,14 @@ pub fn show(bridge: &BridgeReport, details: &BridgeDetails, filters: &BridgeFilt
     ]);
     for (place, leg) in bridge.legs.iter().enumerate() {
         let is_known = details.ledgers.get(place).is_none_or(|ledger| ledger.lag_known);
+        let (lag_events, lag_time) = lag(leg.lag_events, leg.lag_s, is_known);
         legs.add_row(vec![
             leg.way.to_string(),
             leg.local.to_string(),
             leg.remote.to_string(),
             leg.types.to_string(),
-            lag(output::count(leg.lag_events), is_known),
-            lag(format!("{:.1} s", leg.lag_s), is_known),
+            lag_events,
+            lag_time,
             output::bytes(leg.bytes_saved),
             leg.blocked.clone().unwrap_or_default(),
         ]);
