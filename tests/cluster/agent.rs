@@ -105,7 +105,9 @@ async fn an_agent_lends_no_rights_and_reports_only_its_host() {
     // The agent hears of the drain only with the new token.
     let rotate = format!("user rotate web1 --overlap 0 --token-out {}", file.display());
     expect(cluster.command(&words(&rotate)), 0, "").await;
-    expect(cluster.command(&words("hosts drain web1")), 0, "web1 is drained").await;
+    let said =
+        both(&expect(cluster.command(&words("hosts drain web1")), 0, "web1 is drained").await);
+    assert!(said.contains("without web1, pool 'web' has no host that takes requests"), "{said}");
     until("the drain is known", async || agent.ask("").await, |line| line == "up 0% #drained\n")
         .await;
 

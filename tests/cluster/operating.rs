@@ -213,7 +213,11 @@ async fn a_member_clusters_token_is_verified_before_the_welcome() {
             assert_eq!(greet(addr, "aqm_mistyped").await.unwrap_err().code, Code::UnknownCluster);
         }
     }
-    cluster.lines(&["clusters", "rm", "eu"]).await;
+    cluster.lines(&["admin", "create", "default", "cluster.eu"]).await;
+    cluster.lines(&["proxy", "create", "default", "to-eu", "--admin", "cluster.eu"]).await;
+    let removed = cluster.run(&["clusters", "rm", "eu"]).await;
+    let said = both(&removed);
+    assert!(removed.status.success() && said.contains("default/to-eu (0 pending)"), "{said}");
     for node in &cluster.local.nodes {
         let refused = greet(&node.ready.admin_addr, token).await.unwrap_err();
         assert_eq!(refused.code, Code::UnknownCluster);
