@@ -31,13 +31,9 @@ func stackTrace() string {
 	for hasMore := true; hasMore; {
 		var frame runtime.Frame
 		frame, hasMore = frames.Next()
-		call := fmt.Sprintf("%s\n\t%s:%d\n", frame.Function, frame.File, frame.Line)
-		if text.Len()+len(call) > stackTraceBytesMax {
-			break
-		}
-		text.WriteString(call)
+		fmt.Fprintf(&text, "%s\n\t%s:%d\n", frame.Function, frame.File, frame.Line)
 	}
-	return text.String()
+	return shorten(text.String(), stackTraceBytesMax)
 }
 
 func (w *worker) process(t *task) {

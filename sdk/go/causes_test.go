@@ -4,9 +4,16 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 )
+
+func TestALongReasonIsCutBetweenCharactersWithAMark(t *testing.T) {
+	fitting := strings.Repeat("🦀", 256)
+	equal(t, asReason(errors.New(fitting)), fitting)
+	equal(t, asReason(errors.New(fitting+"a")), strings.Repeat("🦀", 255)+"…")
+}
 
 func TestAQuotaIsKnownByTheCauseOrByTheWordsOfProtocol18(t *testing.T) {
 	for fields, quota := range map[string]string{

@@ -189,6 +189,13 @@ func GiveUp(reason error) error {
 
 // asReason cuts an error's text to the limit of the API. Sprint survives an Error method that panics.
 func asReason(err error) string {
-	text := fmt.Sprint(err)
-	return strings.ToValidUTF8(text[:min(len(text), 1024)], "")
+	return shorten(fmt.Sprint(err), 1024)
+}
+
+// shorten cuts a text of more than bytesMax bytes between characters, and ends it with "…". It drops what is not UTF-8.
+func shorten(text string, bytesMax int) string {
+	if len(text) > bytesMax {
+		return strings.ToValidUTF8(text[:bytesMax-len("…")], "") + "…"
+	}
+	return strings.ToValidUTF8(text, "")
 }

@@ -9,6 +9,8 @@ from conftest import SOON, Cluster, working
 from gateway import Gateway
 
 from aqueduct_client import Client, Delivery, Retry
+from aqueduct_client._job import describe_error
+from aqueduct_client._stack_trace import stack_trace
 
 
 def test_a_lost_answer_costs_no_attempt(cluster: Cluster, client: Client, channel: str) -> None:
@@ -46,6 +48,15 @@ def test_each_dead_letter_has_its_own_error(cluster: Cluster, client: Client, ch
     reasons = {of["event"]["data"]: of["dead_letter"]["reason"] for of in letters}
     for index, text in enumerate(["LookupError: no ? mailbox", "Unreadable", "OSError: busy"]):
         assert text in reasons[index]
+
+
+def test_a_long_reason_and_a_long_stack_trace_are_cut_with_a_mark() -> None:
+    assert describe_error(ValueError("é" * 2000)) == "ValueError: " + "é" * 1011 + "…"
+    try:
+        exec(compile("raise ValueError", "é" * 3000, "exec"))
+    except ValueError as error:
+        trace = stack_trace(error)
+    assert trace == "…\nValueError"
 
 
 def test_a_failure_has_a_stack_trace_without_data(

@@ -1,5 +1,6 @@
 // The errors that the client throws, and those that a handler throws to it.
 
+import { StringDecoder } from "node:string_decoder";
 import { inspect, types } from "node:util";
 
 /** The limits of the API. */
@@ -121,9 +122,17 @@ export function isError(value: unknown): value is Error {
   return value instanceof Error || types.isNativeError(value);
 }
 
-/** Cuts a text to the API's limit. The Buffer replaces half of a surrogate pair, which is not text. */
+/** Cuts a text between characters, and ends it with "…". The Buffer replaces half of a surrogate pair. */
+function shorten(text: string, bytesMax: number): string {
+  const bytes = Buffer.from(text.slice(0, bytesMax + 1));
+  if (bytes.length <= bytesMax) return bytes.toString();
+  // The decoder holds back an incomplete character.
+  return `${new StringDecoder().write(bytes.subarray(0, bytesMax - Buffer.byteLength("…")))}…`;
+}
+
+/** Cuts a text to the API's limit. */
 export function asReason(text: string): string {
-  return Buffer.from(text.slice(0, REASON_MAX)).toString();
+  return shorten(text, REASON_MAX);
 }
 
 /** The type and the message of an error with those of its cause, or any other value as the console would show it. */
@@ -148,7 +157,7 @@ export function stackTrace(thrown: unknown): string | undefined {
   try {
     if (!isError(thrown)) return undefined;
     const traces = [thrown, thrown.cause].filter(isError).map((error) => lines(error).join("\n"));
-    return Buffer.from(traces.join("\nCaused by ")).subarray(0, STACK_TRACE_BYTES_MAX).toString();
+    return shorten(traces.join("\nCaused by "), STACK_TRACE_BYTES_MAX);
   } catch {
     return undefined;
   }

@@ -46,6 +46,18 @@ test("each dead letter has its own error", async () => {
   for (const { event, dead_letter } of letters) assert.match(dead_letter.reason, errors[event.data][1]);
 });
 
+test("a long reason and a long stack trace are cut between characters, with a mark", async (context) => {
+  const { client, channel } = await setUp();
+  await client.ensureProxy(channel, "q", { qos: { max_deliveries: 1 } });
+  await client.publish(channel, 1);
+  const [, follower] = (await order("urls")).split(",");
+  const gateway = await serve(context, (request, response) => forward(follower, request, response));
+  const error = Object.assign(new Error(), { name: "🦀".repeat(2_000) });
+  await clientOf(gateway).work(channel, "q", () => Promise.reject(error), { untilEmpty: true });
+  const { reason, stack_trace } = bodies(gateway, "/settle").find((body) => body.reason);
+  assert.deepEqual([reason, stack_trace], [`${"🦀".repeat(255)}…`, `${"🦀".repeat(1_023)}…`]);
+});
+
 for (const isStopped of [false, true]) {
   test(isStopped ? "a stop releases a suspect that waits" : "a suspect runs alone", async (context) => {
     const waiting = ["before", "suspect", "after"];

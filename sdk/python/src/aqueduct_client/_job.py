@@ -26,8 +26,10 @@ REASON_MAX = 1024
 
 
 def _reason(text: str) -> str:
-    """Cuts a text to the API's limit, and replaces what UTF-8 cannot encode."""
-    return text[:REASON_MAX].encode(errors="replace").decode()
+    """Cuts a text to the API's limit with a mark, and replaces what UTF-8 cannot encode."""
+    if len(text) > REASON_MAX:
+        text = text[: REASON_MAX - 1] + "…"
+    return text.encode(errors="replace").decode()
 
 
 def describe_error(error: BaseException) -> str:

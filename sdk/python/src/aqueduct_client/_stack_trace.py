@@ -5,6 +5,8 @@ import traceback
 
 # The API's limit.
 BYTES_MAX = 4096
+# The line that stands for the frames that do not fit.
+CUT = "…\n".encode()
 CAUSES_MAX = 3
 PACKAGE = os.path.dirname(__file__) + os.sep
 
@@ -28,5 +30,5 @@ def stack_trace(error: BaseException) -> str | None:
     # The last frames are the ones that have raised.
     text = "".join(lines).rstrip().encode(errors="replace")
     if len(text) > BYTES_MAX:
-        text = text[-BYTES_MAX:].partition(b"\n")[2]
+        text = CUT + text[len(CUT) - BYTES_MAX :].partition(b"\n")[2]
     return text.decode() or None
