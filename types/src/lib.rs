@@ -121,6 +121,6 @@ pub mod unstable {
     pub use crate::order_key::read_key;
     pub use crate::qos::QosEntry;
     pub use crate::qos::key::FOREVER;
-    pub use crate::shortened::shortened;
+    pub use crate::shortened::{shorten, shortened};
     pub use crate::subject::read_subject;
 }

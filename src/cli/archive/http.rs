@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use aqueduct_client::unstable::shorten;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt;
@@ -229,7 +230,7 @@ pub fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 fn code_and_message(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(body);
     let parts = ["Code", "Message"].into_iter().filter_map(|name| element(&text, name));
-    Vec::from_iter(parts).join(": ").chars().take(300).collect()
+    shorten(&Vec::from_iter(parts).join(": "), 300).into_owned()
 }
 
 /// The code of an S3 error, such as `NoSuchBucket`, in the body that this client gives for it.

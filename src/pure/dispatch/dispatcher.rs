@@ -323,10 +323,7 @@ impl Dispatcher {
         ranges: &SeqRanges,
         why: &str,
     ) -> Result<u64, Rejection> {
-        let mut reason = format!("terminated by consumer: {why}");
-        while reason.len() > limits::REASON_BYTES_MAX {
-            reason.pop();
-        }
+        let reason = format!("terminated by consumer: {why}");
         self.settle_for_consumer(view, proxy, ranges, |queue, events| {
             let entries = events.iter().flat_map(|range| queue.window.range(range));
             let attempts = entries.filter(|entry| entry.state.is_in_flight()).count();

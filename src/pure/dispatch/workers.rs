@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aqueduct_types::unstable::shorten;
+
 use super::{ConsumerKey, Dispatcher};
 use crate::types::{ProxyId, Seq, SeqRanges};
 
@@ -81,7 +83,7 @@ impl Dispatcher {
     }
 
     pub(super) fn worker_key(&mut self, name: &str) -> WorkerKey {
-        let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
+        let name = &*shorten(name, NAME_BYTES_MAX);
         if let Some(key) = self.workers.keys.get(name) {
             return *key;
         }

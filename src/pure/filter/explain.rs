@@ -2,13 +2,14 @@
 
 use std::fmt;
 
+use aqueduct_types::unstable::shorten;
 use serde::{Serialize, Serializer};
 
 use super::eval::{Evaluator, Fault, Problem};
 use super::limits::EVALUATION_STEPS_MAX;
 use super::subject::Subject;
 use super::syntax::{Expr, Kind, Place, Reference, Segment};
-use super::value::{Scalar, Value, shorten};
+use super::value::{Scalar, Value};
 use super::{Filter, hints};
 use crate::types::{FilterError, FilterErrors, Seq, limits};
 
@@ -39,8 +40,7 @@ impl EvalError {
 
     /// Counts it as the latest of `errors`, for the event `seq`.
     pub fn count_in(&self, errors: &mut FilterErrors, seq: Seq) {
-        let mut message = self.to_string();
-        message.truncate(message.floor_char_boundary(limits::REASON_BYTES_MAX));
+        let message = shorten(&self.to_string(), limits::REASON_BYTES_MAX).into_owned();
         errors.count += 1;
         errors.latest = Some(FilterError { seq, kind: self.kind.into(), message });
     }

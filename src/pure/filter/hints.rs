@@ -1,10 +1,11 @@
 //! The words of parse errors: what is wrong, and what to write instead.
 
+use aqueduct_types::unstable::shorten;
+
 use super::functions::{FUNCTIONS, name_of};
 use super::lexer::is_word_char;
 use super::parse_error::ParseError;
 use super::syntax::{Expr, Kind, Span};
-use super::value::shorten;
 
 pub(super) const VALUE: &str = "write a name, a number, or a text in quotes: region = 'eu'";
 pub(super) const AFTER_VALUE: &str =

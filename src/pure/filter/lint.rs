@@ -3,12 +3,14 @@
 //! Such a filter would silently pass the wrong events, or none. So it is refused, and whoever
 //! does mean the expression can write it in another way.
 
+use aqueduct_types::unstable::shorten;
+
 use super::hints::{self, brief};
 use super::lexer::is_word_char;
 use super::number::Number;
 use super::parse_error::ParseError;
 use super::syntax::{Arithmetic, Comparison, Expr, Kind, Logic, Place, Reference, Span};
-use super::value::{Type, Value, shorten};
+use super::value::{Type, Value};
 
 /// The first mistake. One that no cluster can have stored comes before the others.
 pub(super) fn mistake(text: &str, root: &Expr) -> Option<ParseError> {

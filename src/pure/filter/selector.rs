@@ -2,8 +2,10 @@
 
 use std::sync::OnceLock;
 
+use aqueduct_types::unstable::shorten;
+
 use super::eval::{Evaluator, Fault};
-use super::value::{Scalar, shorten};
+use super::value::Scalar;
 use super::{Filter, Mismatch, Names, ParseError, Subject};
 use crate::types::{EventType, FilterError, Interest, OnFilterError, Seq, limits};
 

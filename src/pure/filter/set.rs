@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
+use aqueduct_types::unstable::shorten;
+
 use super::index::{Group, Index};
 use super::limits::CALL_STEPS_MAX;
 use super::selector::Failure;
-use super::value::shorten;
 use super::{Origin, Selector, Subject};
 use crate::types::{EventBytes, FilterError, OnFilterError, Seq, SeqRanges, limits};
 

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use aqueduct_types::unstable::shorten;
 use serde::{Serialize, Serializer};
 
 use super::number::Number;
@@ -123,14 +124,6 @@ impl<'a> Scalar<'a> {
             Scalar::Text(text) => text,
         }
     }
-}
-
-/// Cuts a text to at most `max` bytes, of which the last are an ellipsis.
-pub(super) fn shorten(text: &str, max: usize) -> Cow<'_, str> {
-    if text.len() <= max {
-        return text.into();
-    }
-    format!("{}…", &text[..text.floor_char_boundary(max - '…'.len_utf8())]).into()
 }
 
 impl fmt::Display for Scalar<'_> {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use aqueduct_types::unstable::shorten;
 use serde::{Deserialize, Serialize};
 
 use super::RunTable;
@@ -94,7 +95,7 @@ impl Failure {
     }
 
     pub(crate) fn cut(reason: &str, bytes_max: usize) -> Failure {
-        match &reason[..reason.floor_char_boundary(bytes_max)] {
+        match &*shorten(reason, bytes_max) {
             "" => Failure::Unexplained,
             text => Failure::Reported(text.into()),
         }

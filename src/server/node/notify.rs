@@ -11,6 +11,8 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use aqueduct_client::unstable::shorten;
+
 use super::ready::Announcement;
 use crate::support::env::Watch;
 use crate::support::log::warn;
@@ -22,7 +24,7 @@ const MEMBERSHIP_WAIT: Duration = Duration::from_secs(5);
 /// How long a message waits for room in the socket's queue.
 const SEND_MAX: Duration = Duration::from_secs(1);
 /// Longest status text. systemd ignores a message of more than 4 KiB.
-const STATUS_CHARS_MAX: usize = 500;
+const STATUS_BYTES_MAX: usize = 500;
 
 /// Sends to the socket that `NOTIFY_SOCKET` names. Does nothing without that variable.
 #[derive(Default)]
@@ -71,8 +73,8 @@ pub fn stopping() {
 
 /// Each line of a message is an assignment, so the status must stay on one.
 fn message(state: &str, status: &str) -> String {
-    let printable = status.chars().map(|c| if c.is_control() { ' ' } else { c });
-    format!("{state}=1\nSTATUS={}\n", printable.take(STATUS_CHARS_MAX).collect::<String>())
+    let printable = status.replace(char::is_control, " ");
+    format!("{state}=1\nSTATUS={}\n", shorten(&printable, STATUS_BYTES_MAX))
 }
 
 fn send(message: &str) {

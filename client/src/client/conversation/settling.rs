@@ -9,6 +9,8 @@ mod tokens;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use aqueduct_types::unstable::shorten;
+
 use self::held::HeldDeliveries;
 use crate::types::{Lease, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::{Claim, Delivery, LeaseRule, Nack, Settle, SettleConfirmed, Terminate};
@@ -138,11 +140,6 @@ const BATCHES_IN_FLIGHT_MAX: usize = 4;
 /// Longer termination reasons are truncated.
 const REASON_BYTES_MAX: usize = 1024;
 
-fn cut_at(text: &str, bytes_max: usize) -> &str {
-    let end = (0..=text.len().min(bytes_max)).rev().find(|&at| text.is_char_boundary(at));
-    &text[..end.unwrap_or(0)]
-}
-
 impl Settling {
     /// Sets the proxy that the verdicts are for.
     pub fn attach(&mut self, proxy: Option<ProxyId>) {
@@ -219,9 +216,9 @@ impl Settling {
     /// Adds the reason to the nack that was just given.
     pub(in crate::client) fn add_reason(&mut self, seq: Seq, reason: &str) {
         if !reason.is_empty() && self.nacks.values().any(|set| set.contains(seq)) {
-            let reason = cut_at(reason, limits::REASON_BYTES_MAX);
+            let reason = shorten(reason, limits::REASON_BYTES_MAX);
             self.gathered += 1 + reason.len() / 16;
-            self.reasons.insert(seq, reason.to_owned());
+            self.reasons.insert(seq, reason.into_owned());
         }
     }
 
@@ -293,7 +290,7 @@ impl Settling {
             Verdict::Touch => &mut self.touches,
             Verdict::Nack { delay_ms } => self.nacks.entry(*delay_ms).or_default(),
             Verdict::Terminate { reason } => {
-                self.terms.entry(cut_at(reason, REASON_BYTES_MAX).to_string()).or_default()
+                self.terms.entry(shorten(reason, REASON_BYTES_MAX).into_owned()).or_default()
             }
         }
     }

@@ -1,5 +1,6 @@
 //! The names of the algorithms in certificates, for errors about those that are not supported.
 
+use aqueduct_types::unstable::shorten;
 use x509_parser::asn1_rs::{Any, FromDer, Oid};
 use x509_parser::oid_registry::OID_KEY_TYPE_EC_PUBLIC_KEY;
 use x509_parser::x509::AlgorithmIdentifier;
@@ -58,5 +59,5 @@ fn known(id: &Oid<'_>) -> String {
     let covers = |listed: &str| listed == id || listed.ends_with('.') && id.starts_with(listed);
     let found = NAMES.iter().find(|(listed, _)| covers(listed));
     // A peer's certificate can have an identifier of any length.
-    found.map_or_else(|| format!("OID {id:.64}"), |(_, name)| name.to_string())
+    found.map_or_else(|| format!("OID {}", shorten(&id, 64)), |(_, name)| name.to_string())
 }

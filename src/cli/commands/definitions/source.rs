@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use aqueduct_client::unstable::shorten;
 use aqueduct_client::unstable::text::{self, NotText};
 
 use super::shape::SPLIT_HINT;
@@ -34,10 +35,7 @@ pub struct Fault {
 
 impl Fault {
     pub fn new(at: Option<usize>, message: &str, hint: &str) -> Fault {
-        let cut = |text: &str| match text.floor_char_boundary(MESSAGE_BYTES_MAX) {
-            end if end < text.len() => format!("{}…", &text[..end]),
-            _ => text.to_string(),
-        };
+        let cut = |text: &str| shorten(text, MESSAGE_BYTES_MAX).into_owned();
         Fault { at, message: cut(message), hint: cut(hint), code: None, usage_code: USAGE }
     }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use aqueduct_client::unstable::shorten;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
@@ -110,10 +111,11 @@ fn spawn(script: &str, channel: &Name, delivery: &Delivery) -> io::Result<Child>
     let environment = Environment::of(channel, delivery);
     if let Some(first) = environment.omitted.first() {
         notes::say(format_args!(
-            "warning: event {}: {} attributes are not passed to the command, the first is {first:.80}: \
+            "warning: event {}: {} attributes are not passed to the command, the first is {}: \
              a value contains NUL, two names collide, or the environment is too large",
             delivery.seq,
             environment.omitted.len(),
+            shorten(first, 80),
         ));
     }
     let mut command = Command::new("sh");

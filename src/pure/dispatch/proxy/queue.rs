@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aqueduct_types::unstable::shorten;
+
 use super::delays::Redelivery;
 use super::ends::Ends;
 use super::exclusive::HolderState;
@@ -320,7 +322,9 @@ impl Queue {
 
     /// Queues a dead-letter settlement.
     pub fn dead_letter(&mut self, range: SeqRange, reason: &str) {
-        self.unproposed.dead_letter(range, reason);
+        // The state machine would cut it without a mark.
+        let reason = shorten(reason, limits::DEAD_LETTER_REASON_BYTES_MAX);
+        self.unproposed.dead_letter(range, &reason);
         self.start_settling(&SeqRanges::from_iter([range]));
     }
 
@@ -616,8 +620,7 @@ impl Queue {
                 None | Some(Failure::Unexplained) => format!("max deliveries ({max}) reached"),
                 Some(failure) => format!("max deliveries ({max}) reached: {failure}"),
             };
-            let end = reason.floor_char_boundary(limits::DEAD_LETTER_REASON_BYTES_MAX);
-            self.dead_letter(SeqRange::one(seq), &reason[..end]);
+            self.dead_letter(SeqRange::one(seq), &reason);
         }
     }
 

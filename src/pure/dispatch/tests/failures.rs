@@ -152,6 +152,7 @@ fn reasons_are_cut_and_shorter_when_very_many_events_have_failed() {
     let seqs: Vec<Seq> = (0..50).flat_map(|_| rig.pull(100)).collect();
     rig.nack(&seqs, &"€".repeat(200));
     assert_eq!([rig.reason(1).len(), rig.reason(5000).len()], [510, 63]);
+    assert!(rig.reason(1).ends_with("€…") && rig.reason(5000).ends_with("€…"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 use std::io::Read;
 
+use aqueduct_client::unstable::shorten;
 use axum::http::header::{CONTENT_ENCODING, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, StatusCode};
 use flate2::bufread::MultiGzDecoder;
@@ -38,7 +39,7 @@ pub fn gzip_layers(headers: &HeaderMap) -> Result<usize, ApiError> {
 }
 
 fn unsupported(header: &str, coding: &str) -> ApiError {
-    ApiError::malformed(format!("the {header} '{coding:.32}' is not supported"))
+    ApiError::malformed(format!("the {header} '{}' is not supported", shorten(coding, 32)))
         .status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
         .hint(
             "send the body as it is, or compressed once with gzip; to store it compressed, use a \

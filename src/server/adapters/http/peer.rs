@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use aqueduct_client::unstable::{Room, Taken};
+use aqueduct_client::unstable::{Room, Taken, shorten};
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
@@ -12,7 +12,7 @@ use super::ApiError;
 use crate::core::access::{Client, Connections, Kind, Principal, Registration};
 
 /// How much of `User-Agent` is the name of a connection.
-const NAME_CHARS_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = 64;
 
 /// One HTTP connection. It is *admitted* by its first authenticated request, and counts for that user.
 pub struct Peer {
@@ -95,7 +95,7 @@ impl Peer {
             principal: principal.clone(),
             // Each request has its own token, so the end of one token does not close the connection.
             token: None,
-            name: agent.unwrap_or(adapter).chars().take(NAME_CHARS_MAX).collect(),
+            name: shorten(agent.unwrap_or(adapter), NAME_BYTES_MAX).into(),
             addr: self.addr.clone(),
             adapter: adapter.into(),
             via: None,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use aqueduct_client::unstable::shorten;
 use axum::http::HeaderMap;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all, ready};
@@ -20,7 +21,7 @@ use super::warning::{Warning, Warnings};
 use super::{Api, ApiError, Caller, limits};
 use crate::client::{Client, DeliveryToken, Verdict};
 use crate::core::access::Need;
-use crate::types::limits::{NACK_DELAY_MS_MAX, STACK_TRACE_BYTES_MAX};
+use crate::types::limits::{NACK_DELAY_MS_MAX, REASON_BYTES_MAX, STACK_TRACE_BYTES_MAX};
 use crate::types::{Code, Name, ProxyId, Rejection, Seq};
 
 /// Tokens per request. A request with more is refused with 400.
@@ -281,11 +282,11 @@ async fn record_stack_trace(
     caller: &Caller,
     (channel, proxy): (&Name, &Name),
     lists: &[List],
-    mut text: String,
+    text: String,
 ) {
     let failed = lists.iter().filter(|list| matches!(list.action, Action::Nack | Action::GiveUp));
     let seqs: Vec<Seq> = failed.flat_map(List::valid).map(|token| token.seq).collect();
-    text.truncate(text.floor_char_boundary(STACK_TRACE_BYTES_MAX));
+    let text = shorten(&text, STACK_TRACE_BYTES_MAX).into_owned();
     if !seqs.is_empty() {
         let _may_fail = caller.admin().record_stack_trace(channel, proxy, seqs, text).await;
     }
@@ -355,8 +356,8 @@ impl SettleRequest {
                 .hint("use release to give an event back at once"));
         }
         let delay_ms = in_range("delay_ms", delay_ms.unwrap_or(0), 0, NACK_DELAY_MS_MAX)?;
-        let mut reason = reason.unwrap_or_else(|| "no reason given".into());
-        reason.truncate(reason.floor_char_boundary(crate::types::limits::REASON_BYTES_MAX));
+        let reason = reason.as_deref().unwrap_or("no reason given");
+        let reason = shorten(reason, REASON_BYTES_MAX).into_owned();
         Ok([
             List::new(Action::Ack, Verdict::Ack, ack),
             List::new(Action::Nack, Verdict::Nack { delay_ms }, nack),

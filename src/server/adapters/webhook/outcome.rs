@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use aqueduct_client::unstable::shorten;
 use hyper::header::{DATE, HeaderName, LOCATION, RETRY_AFTER};
 use hyper::{HeaderMap, StatusCode};
 
@@ -117,7 +118,6 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
 /// Makes untrusted text safe for a log or a terminal: one line of limited length, without characters
 /// that control a display.
 pub(super) fn one_line(text: &str) -> String {
-    const MORE: char = '…';
     let is_blank = |c: char| {
         let sets_direction = matches!(
             c,
@@ -126,11 +126,5 @@ pub(super) fn one_line(text: &str) -> String {
         c.is_whitespace() || c.is_control() || sets_direction
     };
     let words: Vec<&str> = text.split(is_blank).filter(|word| !word.is_empty()).collect();
-    let mut line = words.join(" ");
-    if line.len() > ANSWER_TEXT_BYTES_MAX {
-        line.truncate(line.floor_char_boundary(ANSWER_TEXT_BYTES_MAX - MORE.len_utf8()));
-        line.push(MORE);
-        line.shrink_to_fit();
-    }
-    line
+    shorten(&words.join(" "), ANSWER_TEXT_BYTES_MAX).into_owned()
 }

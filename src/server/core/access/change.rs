@@ -2,9 +2,11 @@
 
 use std::fmt::Display;
 
+use aqueduct_client::unstable::shorten;
+
 use super::summary;
 use crate::core::system::Kind;
-use crate::core::system::limits::SUBJECT_CHARS_MAX;
+use crate::core::system::limits::SUBJECT_BYTES_MAX;
 use crate::types::{Name, Side};
 use crate::wire::admin::{AdminServiceRequest as Request, ClusterChange, Target};
 
@@ -63,7 +65,7 @@ pub struct Change {
 impl Change {
     pub fn of_request(request: &Request) -> Option<Change> {
         let (kind, object, verb, channel, name) = describe(request)?;
-        let name = name.chars().take(SUBJECT_CHARS_MAX).collect();
+        let name = shorten(&name, SUBJECT_BYTES_MAX).into_owned();
         Some(Change {
             kind,
             object,

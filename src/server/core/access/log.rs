@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use aqueduct_client::unstable::shorten;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -35,8 +36,8 @@ const SHOWN: &[&str] = &[
     "to_all",
     "sequences",
 ];
-/// The longest description of a request, in characters.
-const SUMMARY_CHARS_MAX: usize = 400;
+/// The longest description of a request, in bytes.
+const SUMMARY_BYTES_MAX: usize = 400;
 /// The lines about one user's changes that are written at once, and the time after which one more is.
 const CHANGES_RATE: (u32, Duration) =
     (50_000, Duration::from_micros(1_000_000 / limits::CHANGES_LOGGED_MAX));
@@ -110,7 +111,7 @@ impl AccessLog {
     /// Logs a refusal. `user` is `None` if the client has not proved who it is.
     pub fn refused(&self, user: Option<&str>, addr: &str, what: &str, why: &dyn std::fmt::Display) {
         self.1.announce_with(Kind::AccessDenied, user.unwrap_or("unknown"), &|| {
-            let reason: String = why.to_string().chars().take(SUMMARY_CHARS_MAX).collect();
+            let reason = shorten(&why.to_string(), SUMMARY_BYTES_MAX).into_owned();
             json!({ "user": user, "addr": addr, "action": what, "reason": reason })
         });
         let most = limits::REFUSALS_LOGGED_MAX;
@@ -214,7 +215,7 @@ pub fn summary(request: &Request) -> String {
     for (key, value) in shown.into_iter().filter(|(_, value)| !value.is_null()) {
         text.push_str(&format!(" {key}={}", value.to_string().replace('"', "")));
     }
-    text.chars().take(SUMMARY_CHARS_MAX).collect()
+    shorten(&text, SUMMARY_BYTES_MAX).into_owned()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use aqueduct_client::unstable::shorten;
 use futures::future::join_all;
 use parking_lot::Mutex;
 
@@ -20,8 +21,8 @@ use crate::types::{Code, Rejection, limits};
 
 /// The pause between the leader's questions to the voters.
 const ASK_EVERY: Duration = Duration::from_millis(250);
-/// The most characters of a voter's answer that are passed on to clients.
-const ANSWER_CHARS_MAX: usize = 500;
+/// The most bytes of a voter's answer that are passed on to clients.
+const ANSWER_BYTES_MAX: usize = 500;
 /// The memory that a record may take, with its entries in the leader's index and in the lists of stored keys.
 const BYTES_PER_RECORD: u64 = 1024;
 
@@ -130,6 +131,6 @@ impl<E: RaftRuntime> Replica<E> {
             Ok((Response::Memory(why, records), _)) => (why, records),
             _ => (None, None),
         };
-        (why.map(|why| why.chars().take(ANSWER_CHARS_MAX).collect()), records)
+        (why.map(|why| shorten(&why, ANSWER_BYTES_MAX).into_owned()), records)
     }
 }

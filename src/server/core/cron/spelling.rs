@@ -1,6 +1,8 @@
 //! Rewrites the forms of an expression that the parser lacks: a zone in front, long names, and ranges
 //! that wrap. What is invalid stays as it is, so that `check_numbers` or the parser reports it.
 
+use aqueduct_client::unstable::shorten;
+
 use crate::types::{Code, Rejection};
 
 /// The values of one field.
@@ -43,7 +45,8 @@ pub(super) fn split_zone<'a>(
     if given.is_empty() || given.eq_ignore_ascii_case(zone) {
         return Ok((rest, zone));
     }
-    let message = format!("'{first:.80}' contradicts the time zone '{given:.80}'");
+    let (first, given) = (shorten(first, 80), shorten(given, 80));
+    let message = format!("'{first}' contradicts the time zone '{given}'");
     Err(Rejection::new(Code::BadRequest, message).hint("give only one of them"))
 }
 

@@ -1,5 +1,6 @@
 //! The times of a cron expression or an interval. All are whole seconds.
 
+use aqueduct_client::unstable::shorten;
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule};
 use jiff::ZonedDateTime;
@@ -34,12 +35,13 @@ impl Times {
 
     pub fn parse(expression: &str, zone: &str) -> Result<Times, Rejection> {
         let rule = Rule::parse(expression).map_err(|why| {
-            let message = format!("'{expression:.80}' is not a schedule: {why}");
+            let message = format!("'{}' is not a schedule: {why}", shorten(expression, 80));
             Rejection::new(Code::BadRequest, message).hint(FORMS)
         })?;
         let found = TimeZone::get(zone).ok().filter(|found| found.iana_name().is_some());
         let zone = found.ok_or_else(|| {
-            Rejection::new(Code::BadRequest, format!("there is no time zone '{zone:.80}'"))
+            let message = format!("there is no time zone '{}'", shorten(zone, 80));
+            Rejection::new(Code::BadRequest, message)
                 .hint("use a name of the IANA database, such as Europe/Berlin, or UTC")
         })?;
         Ok(Times { rule, zone })

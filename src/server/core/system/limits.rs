@@ -21,8 +21,8 @@ pub const SUMMARY_SUBJECTS_MAX: usize = 20;
 pub const WAITING_MAX: usize = 1_000;
 /// The most events that a node sends to the leader at once.
 pub const BATCH_MAX: usize = 64;
-/// A longer subject is cut, in characters.
-pub const SUBJECT_CHARS_MAX: usize = 200;
+/// A longer subject is cut, in bytes.
+pub const SUBJECT_BYTES_MAX: usize = 200;
 /// Larger data is replaced by `{"truncated":true}`, in bytes of JSON.
 pub const DATA_BYTES_MAX: usize = 8 << 10;
 /// The largest record of a change, in bytes of JSON. It fits into a summary.

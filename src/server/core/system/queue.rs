@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use aqueduct_client::unstable::shorten;
 use serde_json::{Value, json};
 
 use super::limits::{
     BURST, BYTE_INTERVAL, CHANGES_INTERVAL, CHANGES_WAITING_MAX, DATA_BYTES_MAX,
     DEFINITION_BYTES_BURST, INTERVAL, OPERATION_BYTES_BURST, REFUSALS_BURST, REFUSALS_INTERVAL,
-    SUBJECT_CHARS_MAX, SUMMARY_AFTER, SUMMARY_AFTER_MAX, SUMMARY_SUBJECTS_MAX, WAITING_MAX,
+    SUBJECT_BYTES_MAX, SUMMARY_AFTER, SUMMARY_AFTER_MAX, SUMMARY_SUBJECTS_MAX, WAITING_MAX,
 };
 use super::{Announcement, Bucket, Kind};
 use crate::types::Timestamp;
@@ -116,7 +117,7 @@ impl Limiter {
 impl Queue {
     /// Adds an announcement, or counts it for a summary.
     pub fn push(&mut self, kind: Kind, subject: &str, data: &dyn Fn() -> Value, (now, time): Now) {
-        let subject: String = subject.chars().take(SUBJECT_CHARS_MAX).collect();
+        let subject = shorten(subject, SUBJECT_BYTES_MAX).into_owned();
         let rate = match kind {
             Kind::AccessDenied => (REFUSALS_BURST, REFUSALS_INTERVAL),
             _ => (BURST, INTERVAL),

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use aqueduct_client::unstable::shorten;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use futures::StreamExt;
@@ -23,8 +24,8 @@ use crate::wire::features::NODE_LOG;
 const LATE_MS: u64 = 300_000;
 /// How long the leader waits for the log of another member. An archiver waits for 15 s by default.
 const MEMBER_WAIT: Duration = Duration::from_secs(12);
-/// The characters that are kept of the cause for which pruning has failed.
-const CAUSE_CHARS_MAX: usize = 400;
+/// The bytes that are kept of the cause for which pruning has failed.
+const CAUSE_BYTES_MAX: usize = 400;
 
 impl AdminContext {
     pub(crate) async fn backup_log(&self, after: Option<u64>) -> Result<LogPiece, Rejection> {
@@ -99,7 +100,7 @@ impl AdminContext {
         let troubles = ArchiveTroubles {
             lacks_objects: restorable.is_none() && (lacks_objects || known.lacks_objects),
             pruning_failure: match pruning {
-                Some(ended) => ended.err().map(|why| why.chars().take(CAUSE_CHARS_MAX).collect()),
+                Some(ended) => ended.err().map(|why| shorten(&why, CAUSE_BYTES_MAX).into_owned()),
                 None => known.pruning_failure.clone(),
             },
         };

@@ -6,6 +6,8 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use aqueduct_client::unstable::shorten;
+
 use super::context::AdminContext;
 use crate::core::access::{ConnectionInfo, Kind};
 use crate::core::delivery::{ConsumerSource, SessionConsumers, SessionId};
@@ -18,8 +20,8 @@ use crate::wire::admin::{
 
 /// The longest wait for another node's connections.
 const MEMBER_WAIT: Duration = Duration::from_secs(2);
-/// The most characters of a malformed id that an error repeats.
-const SHOWN_CHARS_MAX: usize = 64;
+/// The most bytes of a malformed id that an error repeats.
+const SHOWN_BYTES_MAX: usize = 64;
 const LIST_HINT: &str = concat!("list the connections with ", advice!(connections_ls));
 
 /// The id of a connection, such as `2-0-17`.
@@ -37,7 +39,7 @@ impl ConnectionId {
         if let [Ok(node), Ok(incarnation), Ok(number)] = parts[..] {
             return Ok(ConnectionId { node: NodeId(node), incarnation, number });
         }
-        let shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
+        let shown = shorten(text, SHOWN_BYTES_MAX);
         let message = format!("{shown:?} is not the id of a connection, such as 2-0-17");
         Err(Rejection::new(Code::BadRequest, message).hint(LIST_HINT))
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aqueduct_client::unstable::split_cloud_event;
+use aqueduct_client::unstable::{shorten, split_cloud_event};
 use serde_json::Value;
 
 use super::context::AdminContext;
@@ -120,10 +120,6 @@ fn identify(retained: &RetainedEvent) -> Option<(Seq, EventIdentity)> {
 }
 
 pub(super) fn short_text(value: &Value) -> String {
-    let mut text = value.as_str().map_or_else(|| value.to_string(), String::from);
-    if text.len() > TEXT_BYTES_MAX {
-        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-        text.push('…');
-    }
-    text
+    let text = value.as_str().map_or_else(|| value.to_string(), String::from);
+    shorten(&text, TEXT_BYTES_MAX).into_owned()
 }

@@ -1,5 +1,7 @@
 //! Checks what an agent or a node has sent.
 
+use aqueduct_client::unstable::shorten;
+
 use crate::types::{Code, HOST_TEXT_BYTES_MAX, HostLoad, Rejection};
 use crate::wire::admin::HostReport;
 
@@ -29,9 +31,7 @@ pub fn checked(mut report: HostReport) -> Result<HostReport, Rejection> {
             .hint(format!("use HOST:PORT, in at most {HOST_TEXT_BYTES_MAX} bytes")));
     }
     report.problem = report.problem.map(|problem| {
-        let mut line = problem.replace(char::is_control, " ");
-        line.truncate(line.floor_char_boundary(HOST_TEXT_BYTES_MAX));
-        line
+        shorten(&problem.replace(char::is_control, " "), HOST_TEXT_BYTES_MAX).into_owned()
     });
     Ok(report)
 }
@@ -65,6 +65,7 @@ mod tests {
         let mut report = report("web1:80", 0);
         report.problem = Some(format!("a\n\x1b{}", "ä".repeat(HOST_TEXT_BYTES_MAX)));
         let problem = checked(report).unwrap().problem.unwrap();
-        assert_eq!((&problem[..5], problem.len()), ("a  ä", HOST_TEXT_BYTES_MAX - 1));
+        assert_eq!((&problem[..5], problem.len()), ("a  ä", HOST_TEXT_BYTES_MAX));
+        assert!(problem.ends_with("ä…"), "{problem}");
     }
 }

@@ -1,7 +1,7 @@
 //! The attributes that a request adds to each of its events: kept headers, fields of the query, and its
 //! trace context.
 
-use aqueduct_client::unstable::is_reserved_attribute;
+use aqueduct_client::unstable::{is_reserved_attribute, shorten};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName};
 
@@ -45,10 +45,12 @@ impl Extensions {
             }
         }
         for (name, value) in fields {
-            claim(&mut names, name, format!("the parameter field.{name:.64}"))?;
+            claim(&mut names, name, format!("the parameter field.{}", shorten(name, 64)))?;
             if *name != attribute_name(name) {
-                let message =
-                    format!("a CloudEvent shows the field '{name:.64}' only inside aqfields");
+                let message = format!(
+                    "a CloudEvent shows the field '{}' only inside aqfields",
+                    shorten(name, 64)
+                );
                 warnings.add(Warning::new(message, "name it with lower-case letters and digits"));
             }
             chosen.push((name.clone(), value.clone()));
@@ -69,8 +71,10 @@ impl Extensions {
                 None => fields.push((name.clone(), value)),
                 Some((_, own)) if *own == value => {}
                 Some(_) => {
-                    let message =
-                        format!("the event has another '{name:.64}' than the query gives it");
+                    let message = format!(
+                        "the event has another '{}' than the query gives it",
+                        shorten(name, 64)
+                    );
                     return Err(ApiError::malformed(message).hint("leave one of the two out"));
                 }
             }
@@ -101,7 +105,8 @@ fn claim(names: &mut Vec<(String, String)>, name: &str, giver: String) -> Result
         ));
     }
     if let Some((_, first)) = names.iter().find(|(known, _)| known == name) {
-        let message = format!("{first} and {giver} both give the attribute '{name:.64}'");
+        let message =
+            format!("{first} and {giver} both give the attribute '{}'", shorten(name, 64));
         return Err(ApiError::malformed(message).hint("leave one of the two out"));
     }
     names.push((name.into(), giver));

@@ -4,11 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use aqueduct_client::unstable::shorten;
+
 use crate::types::{NodeId, advice};
 use crate::wire::admin::{ComparedValues, NodeDifference};
 
-/// A message cuts a longer value, in characters.
-const VALUE_CHARS_MAX: usize = 200;
+/// A message cuts a longer value, in bytes.
+const VALUE_BYTES_MAX: usize = 200;
 const STATE_HINT: &str = concat!(
     "as leader it may lose or repeat events. Run ",
     advice!(audit),
@@ -86,11 +88,7 @@ fn of_setting(key: &str, values: &BTreeMap<&str, Vec<NodeId>>) -> NodeDifference
 }
 
 fn shown(value: &str) -> String {
-    match value.char_indices().nth(VALUE_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &value[..end]),
-        None if value.is_empty() => "unset".into(),
-        None => value.into(),
-    }
+    if value.is_empty() { "unset".into() } else { shorten(value, VALUE_BYTES_MAX).into() }
 }
 
 fn named(ids: &[NodeId]) -> String {
@@ -157,7 +155,7 @@ mod tests {
         nodes[0].values.settings.insert("key".into(), "é".repeat(300));
         assert!(find(&nodes).is_empty());
         nodes[2].values.settings.insert("key".into(), String::new());
-        let cut = "é".repeat(VALUE_CHARS_MAX);
+        let cut = "é".repeat(VALUE_BYTES_MAX / 2 - 2);
         let wanted = format!("the setting key differs: unset on node 3; {cut}… on node 1");
         assert_eq!(messages(&nodes), [wanted]);
     }
