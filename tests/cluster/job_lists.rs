@@ -92,23 +92,27 @@ async fn each_job_is_in_the_list_of_its_state() {
 }
 
 #[tokio::test]
-async fn a_stack_trace_is_cut_and_outlasts_its_leader() {
+async fn a_stack_trace_and_a_reason_are_cut_with_a_mark_and_outlast_their_leader() {
     let (mut cluster, http) = queue(3).await;
     run(&cluster, "pub q x --count 3").await;
     let long = "é".repeat(3000);
     let retried = json!({"nack": [pull(&http).await], "delay_ms": 600_000, "reason": "no", "stack_trace": "at one\n\u{1b}[2Jat two"});
     settle(&http, retried).await;
-    settle(&http, json!({"give_up": [pull(&http).await], "stack_trace": long})).await;
+    settle(&http, json!({"give_up": [pull(&http).await], "reason": long, "stack_trace": long}))
+        .await;
     cluster.replace_leader().await;
     let shown = text(&cluster, "explain q 1").await;
     assert!(shown.contains("\n    at one\n") && !shown.contains('\u{1b}'), "{shown}");
-    assert_eq!(run(&cluster, "explain q 2").await["proxies"][0]["stack_trace"], "é".repeat(2048));
+    let trace = run(&cluster, "explain q 2").await["proxies"][0]["stack_trace"].take();
+    assert_eq!(trace, "é".repeat(2046) + "…");
+    let reason = run(&cluster, "dead ls q").await["letters"][0]["reason"].take();
+    assert_eq!(reason, format!("terminated by consumer: {}…", "é".repeat(114)));
     assert_eq!(run(&cluster, "explain q 3").await["proxies"][0].get("stack_trace"), None);
     cluster.audit().await;
 }
 
 #[tokio::test]
-async fn jobs_ls_shows_progress_as_a_bar() {
+async fn progress_is_shown_as_a_bar_and_ends_with_its_attempt() {
     let (cluster, http) = queue(1).await;
     run(&cluster, "channel create q.results --qos keep_last=true").await;
     run(&cluster, "pub q x --id export").await;
@@ -116,6 +120,22 @@ async fn jobs_ls_shows_progress_as_a_bar() {
     report_progress(&http, "export", 1, json!("2 of 5")).await;
     let listed = text(&cluster, "jobs ls q workers").await;
     assert!(listed.contains("[####      ] 2 of 5"), "{listed}");
+
+    let progress = async || {
+        let mut status = http.get(&format!("{PROXY}/jobs/status?id=export")).await.json(200);
+        status["progress"].take()
+    };
+    assert_eq!(progress().await["event"]["data"], "2 of 5");
+    run(&cluster, "jobs retry q workers 1").await;
+    assert_eq!(progress().await, Value::Null, "while the job waits for its next attempt");
+    pull(&http).await;
+    assert_eq!(progress().await, Value::Null, "in the next attempt");
+    for line in ["jobs ls q workers", "jobs show q workers --id export"] {
+        let shown = text(&cluster, line).await;
+        assert!(shown.contains("running") && !shown.contains("2 of 5"), "{shown}");
+    }
+    report_progress(&http, "export", 1, json!("1 of 5")).await;
+    assert_eq!(progress().await["event"]["data"], "1 of 5");
 }
 
 #[tokio::test]
@@ -136,6 +156,9 @@ async fn only_a_job_without_progress_is_called_stuck() {
         }
     };
     tokio::time::timeout(Duration::from_secs(120), stuck).await.unwrap();
+    let listed = text(&cluster, "jobs ls q workers").await;
+    let marked = Vec::from_iter(listed.lines().filter(|line| line.contains("(stuck)")));
+    assert!(matches!(marked[..], [line] if line.contains("silent")), "{listed}");
     settle(&http, json!({"ack": [silent]})).await;
     assert_eq!(condition().await, "ok");
 }

@@ -3,15 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use aqueduct_client::unstable::results;
+use aqueduct_client::unstable::shorten;
 
 use super::context::{AdminContext, after_change};
 use super::rejections::no_longer_leader;
 use crate::core::access::{Need, Principal};
 use crate::core::dispatch::Dispatcher;
-use crate::core::machine::{
-    Channel, Command, Machine, Proxy, RecordedOutcome, StackTrace, SubjectKey,
-};
+use crate::core::machine::{Channel, Command, Machine, Proxy, RecordedOutcome, StackTrace};
 use crate::types::{
     Code, JobPage, JobQuery, JobReport, JobState, Name, Outcome, ProxyId, Rejection, Seq, SeqRange,
     SeqRanges, Tenure, Timestamp, advice, limits,
@@ -73,15 +71,7 @@ impl AdminContext {
             for job in &mut page.jobs {
                 job.identity = identities.remove(&job.seq).unwrap_or_default();
             }
-            self.add_progress(principal, channel, &mut page.jobs).await;
-            self.replica().read(|machine| {
-                for job in page.jobs.iter_mut().filter(|job| job.progress.is_some()) {
-                    if progress_age_ms(machine, channel, job, listed) > job.running_ms {
-                        // An earlier attempt has reported it.
-                        (job.progress, job.progress_percent) = (None, None);
-                    }
-                }
-            });
+            self.add_progress(principal, channel, &mut page.jobs, listed).await;
         }
         Ok(page)
     }
@@ -92,10 +82,10 @@ impl AdminContext {
         channel: &Name,
         proxy: Name,
         seqs: Vec<Seq>,
-        mut text: String,
+        text: String,
     ) -> Result<(), Rejection> {
         let channel = self.read_proxy(channel, &proxy, |_, found, _| Ok(found.id()))?;
-        text.truncate(text.floor_char_boundary(limits::STACK_TRACE_BYTES_MAX));
+        let text = shorten(&text, limits::STACK_TRACE_BYTES_MAX).into_owned();
         let seqs = BTreeSet::from_iter(seqs).into_iter();
         let sequences = seqs.take(TRACED_JOBS_MAX).collect();
         let trace = StackTrace { channel, proxy, text, sequences };
@@ -186,8 +176,8 @@ impl AdminContext {
     ) -> Result<JobsChanged, Rejection> {
         let seqs = distinct(seqs)?;
         let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-        let mut reason = format!("given up by {}{reason}", principal.name());
-        reason.truncate(reason.floor_char_boundary(limits::DEAD_LETTER_REASON_BYTES_MAX));
+        let reason = format!("given up by {}{reason}", principal.name());
+        let reason = shorten(&reason, limits::DEAD_LETTER_REASON_BYTES_MAX).into_owned();
         self.linearize().await?;
         let id = self.read_proxy(channel, name, |_, found, proxy| {
             if found.is_ordinary() {
@@ -246,19 +236,6 @@ impl AdminContext {
             }
         }
     }
-}
-
-/// How long before `now` a job has last reported progress.
-fn progress_age_ms(
-    machine: &Machine,
-    channel: &Name,
-    job: &JobReport,
-    now: Timestamp,
-) -> Option<u64> {
-    let reports = machine.channel_by_name(&results::channel_of(channel)?)?;
-    let id = job.identity.id.clone().unwrap_or_else(|| job.seq.to_string());
-    let seq = reports.last_of_subject(SubjectKey::of(&results::progress_subject(&id)))?;
-    Some(now.millis_since(reports.slot(seq)?.accepted))
 }
 
 fn add_finished(

@@ -27,6 +27,8 @@ const VALUES_MAX: usize = 4096;
 
 /// What a job has last reported.
 struct Progress {
+    /// Of the event that reports it.
+    seq: Seq,
     /// As a date.
     accepted: Timestamp,
     text: String,
@@ -40,21 +42,34 @@ impl AdminContext {
         principal: &Principal,
         channel: &Name,
         jobs: &mut [JobReport],
+        listed: Timestamp,
     ) {
-        if !results::channel_of(channel)
-            .is_some_and(|results| principal.meets(Need::Read(&results)))
-        {
-            return;
-        }
+        let may_read = |results: &Name| principal.meets(Need::Read(results));
+        let Some(results) = results::channel_of(channel).filter(may_read) else { return };
         let running = jobs.iter().filter(|job| job.state == JobState::Running);
         let ids = running.map(|job| reported_id(job.seq, &job.identity)).collect();
         let found = self.read_progress(channel, ids).await.unwrap_or_default();
         for job in jobs {
-            if let Some(progress) = found.get(&job.seq) {
+            if let Some(progress) = found.get(&job.seq)
+                && self.is_of_running_attempt((&results, progress.seq), job, listed)
+            {
                 job.progress = Some(progress.text.clone());
                 job.progress_percent = progress.percent;
             }
         }
+    }
+
+    /// Whether the event `seq` of `results` came during the attempt that `job` was in at the time `listed`.
+    pub(super) fn is_of_running_attempt(
+        &self,
+        (results, seq): (&Name, Seq),
+        job: &JobReport,
+        listed: Timestamp,
+    ) -> bool {
+        let accepted = self
+            .replica()
+            .read(|machine| Some(machine.channel_by_name(results)?.slot(seq)?.accepted));
+        job.running_ms.is_some_and(|ms| accepted.is_none_or(|at| listed.millis_since(at) <= ms))
     }
 
     /// Tells the dispatcher which jobs report progress, so that it does not call them stuck, and drops the indexes
@@ -156,7 +171,8 @@ fn parse(channel: &Name, retained: &RetainedEvent) -> Option<(Seq, Progress)> {
         .filter(|_| event.event_type() == Some(results::PROGRESS))?;
     let value = value_of(&event);
     let accepted = Timestamp(retained.accepted_us);
-    Some((seq, Progress { accepted, text: short_text(&value), percent: percent(&value) }))
+    let (text, percent) = (short_text(&value), percent(&value));
+    Some((seq, Progress { seq: retained.seq, accepted, text, percent }))
 }
 
 /// The JSON of a progress, or else its text.

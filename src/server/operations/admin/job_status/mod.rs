@@ -121,9 +121,9 @@ impl AdminContext {
         let proxy = self.read_proxy(place.channel, place.proxy, |_, _, proxy| Ok(proxy.id()))?;
         let asked = self.delivery().with_dispatcher(move |dispatcher, state, now| {
             let settles_in = dispatcher.is_settling(proxy, seq).then(|| dispatcher.tenure());
-            (dispatcher.job(state, proxy, seq, now), settles_in)
+            (dispatcher.job(state, proxy, seq, now), settles_in, now)
         });
-        let (report, settles_in) = asked.await.ok_or_else(no_longer_leader)?;
+        let (report, settles_in, listed) = asked.await.ok_or_else(no_longer_leader)?;
         if let Some(tenure) = settles_in {
             self.await_settlements(tenure, proxy, vec![seq]).await?;
         }
@@ -137,6 +137,11 @@ impl AdminContext {
             };
             let is_running = report.state == JobState::Running;
             status.attempts = Some(report.failed_attempts.saturating_add(is_running.into()));
+            if let Some((results, progress)) = place.results.zip(status.progress.as_ref())
+                && !self.is_of_running_attempt((results, progress.seq), &report, listed)
+            {
+                status.progress = None;
+            }
             status.reason = report.last_error;
             status.next_try_us = report.next_try_us.map(|us| self.calendar().date(Timestamp(us)).0);
         }
