@@ -196,13 +196,13 @@ export function schedulesTab(channel, { signal, query }) {
         none: empty("No schedules", "A schedule publishes one event for each time of a cron expression."),
         columns: [
           ["Name", ({ name }) => name],
-          ["Schedule", expression, "tight"],
+          ["Schedule", expression, "wrapped"],
           ["Next", nextTimes, "wrapped"],
           ["Last", lastEvents],
           ["Fired", ({ fired }) => amount(fired), "number"],
           ["Missed", ({ missed }) => amount(missed), "number"],
           ["Overlapped", ({ overlapped }) => amount(overlapped), "number"],
-          manages && ["Actions", scheduleActions, "buttons"],
+          manages && ["Actions", scheduleActions, "buttons stacked"],
         ],
       }),
     );

@@ -187,7 +187,7 @@ function describe({ users }) {
       ["Manage", granted("manage")],
       ["Read", granted("read")],
       ["Hosts", granted("hosts")],
-      isOperator() && ["Actions", buttons, "buttons"],
+      isOperator() && ["Actions", buttons, "buttons stacked"],
     ],
   };
 }
