@@ -10,7 +10,7 @@ use futures::StreamExt;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::real_clients::tools;
+use crate::real_clients::{packages, tools};
 use crate::support::{CLIENT_TOKEN, Cluster, SOON, binary, both, secured_cluster};
 
 /// The programs and packages that drive a browser.
@@ -18,12 +18,14 @@ struct Browser {
     node: PathBuf,
     chromium: PathBuf,
     modules: PathBuf,
+    /// The result of [`build_workers`], for the tests that need it.
+    workers: Option<PathBuf>,
 }
 
 impl Browser {
     fn find() -> Option<Browser> {
         let (node, chromium) = (tools::on_path("node")?, tools::on_path("chromium")?);
-        Some(Browser { node, chromium, modules: tools::console_modules()? })
+        Some(Browser { node, chromium, modules: tools::console_modules()?, workers: None })
     }
 
     /// Runs the tests of one file, and returns what they printed.
@@ -45,6 +47,7 @@ impl Browser {
         command.arg("--test-reporter=spec");
         command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/console").join(file));
         command.env("CONSOLE_TEST_SETUP", setup.to_string()).kill_on_drop(true);
+        command.envs(self.workers.iter().map(|dir| ("CONSOLE_TEST_WORKERS", dir)));
         let output = tokio::time::timeout(SOON * 10, command.output()).await;
         let output = output.expect("the tests end in time").expect("run node");
         assert!(output.status.success(), "{}", both(&output));
@@ -82,13 +85,8 @@ async fn an_action_does_no_more_than_its_question_has_named() {
 }
 
 #[tokio::test]
-async fn the_pages_of_jobs_say_only_what_is_known() {
-    run_on_one_node("job-facts.js").await;
-}
-
-#[tokio::test]
-async fn events_can_be_found_and_read() {
-    run_on_one_node("reading.js").await;
+async fn pages_can_be_read_and_say_only_what_is_known() {
+    run_on_one_node("one-node.js").await;
 }
 
 #[tokio::test]
@@ -96,9 +94,30 @@ async fn forms_change_only_what_was_edited_and_drop_no_warning() {
     run_on_one_node("forms.js").await;
 }
 
+/// Builds the programs of `tests/console/workers`, and returns their directory.
+fn build_workers() -> Option<PathBuf> {
+    let installed = tools::go().and(packages::typescript())?;
+    let script = r#"
+        mkdir console && cd console
+        cp "$ROOT"/tests/console/workers/worker.{ts,go} .
+        modules=../../build/node_modules
+        $modules/.bin/tsc --strict --sourceMap --skipLibCheck --module nodenext --lib es2022 \
+            --typeRoots $modules/@types --types node worker.ts
+        gofmt -l . | diff /dev/null -
+        go mod init worker
+        go mod edit -require aqueduct.invalid/aqueduct@v0.7.0 \
+            -replace aqueduct.invalid/aqueduct="$ROOT"/sdk/go
+        go build -o worker"#;
+    let script = [packages::GO_SETTINGS, script].concat();
+    packages::shell(installed, &[("GOPATH", &packages::go_path())], &script);
+    Some(installed.join("console"))
+}
+
 #[tokio::test]
 async fn rights_and_refusals_are_the_servers() {
-    run_on_one_node("sessions.js").await;
+    let Some(browser) = Browser::find() else { return };
+    let browser = Browser { workers: build_workers(), ..browser };
+    browser.run("sessions.js", &secured_cluster(1, "").await).await;
 }
 
 #[tokio::test]

@@ -54,25 +54,25 @@ for (const [verb, fate] of [["Replay", "replayed"], ["Drop", "dropped"]]) {
 }
 
 browserTest("each question about a job names its id", async (open) => {
-  const proxy = await queue("named", ["vid-0", "vid-1"]);
+  const proxy = await queue("titled", ["vid-0", "vid-1"]);
   await giveUp(proxy, 1);
   await pull(proxy);
-  await api("POST", "channels/named/events/batch", [{ ...EVENT, id: "vid-2", aqstartms: String(Date.now() + 3_600_000) }]);
+  await api("POST", "channels/titled/events/batch", [{ ...EVENT, id: "vid-2", aqstartms: String(Date.now() + 3_600_000) }]);
   const tab = await open(proxy);
   async function asks(id, button, title) {
     await tab.row(id).getByRole("button", { name: button }).click();
     await tab.find("dialog", title).waitFor();
     await tab.answer(/^(Cancel|Keep job)$/);
   }
-  await asks("vid-2", "Cancel", "Cancel job vid-2 (sequence 3) of named/work?");
-  await asks("vid-2", "Start now", "Start job vid-2 (sequence 3) of named/work now?");
-  await asks("vid-1", "Retry now", "Retry job vid-1 (sequence 2) of named/work now?");
-  await asks("vid-1", "Give up", "Give up job vid-1 (sequence 2) of named/work?");
+  await asks("vid-2", "Cancel", "Cancel job vid-2 (sequence 3) of titled/work?");
+  await asks("vid-2", "Start now", "Start job vid-2 (sequence 3) of titled/work now?");
+  await asks("vid-1", "Retry now", "Retry job vid-1 (sequence 2) of titled/work now?");
+  await asks("vid-1", "Give up", "Give up job vid-1 (sequence 2) of titled/work?");
   await tab.find("button", "1 dead").click();
-  await asks("vid-0", "Replay", "Replay job vid-0 (sequence 1) of named/work?");
-  await tab.open("channels/named/dead-letters?seq=1");
+  await asks("vid-0", "Replay", "Replay job vid-0 (sequence 1) of titled/work?");
+  await tab.open("channels/titled/dead-letters?seq=1");
   await tab.find("button", "Drop").click();
-  await tab.find("dialog", "Drop dead letter vid-0 (sequence 1) of named?").waitFor();
+  await tab.find("dialog", "Drop dead letter vid-0 (sequence 1) of titled?").waitFor();
   await tab.answer("Cancel");
 });
 
@@ -168,12 +168,21 @@ browserTest("stack traces in the forms of TypeScript and Go appear whole", async
   }
 });
 
-browserTest("the stuck job is marked, and not an older one that reports progress", async (open) => {
+/** Starts a job that reports progress, and later one that does not. Returns their proxy's route. */
+async function startHangingJobs() {
   const proxy = await queue("hanging", ["busy", "silent"]);
   await pull(proxy);
   await report("hanging", "busy", 1, 40);
   await until(async () => (await api("GET", `${proxy}/jobs`)).jobs[0].running_ms > 2000);
   await pull(proxy);
+  return proxy;
+}
+
+// They start before the first test, so that the last one need not wait for their minute.
+const hanging = startHangingJobs();
+
+browserTest("the stuck job is marked, and not an older one that reports progress", async (open) => {
+  const proxy = await hanging;
   const tab = await open(proxy, {});
   await tab.row("silent").getByText("stuck", { exact: true }).waitFor({ timeout: STUCK_DEADLINE_MS });
   await tab.row("busy").getByText("running", { exact: true }).waitFor();

@@ -11,6 +11,8 @@ import { join } from "node:path";
 import { api, browserTest, nodes, request, rootToken, until } from "./support.js";
 
 const OUTAGE = /does not answer|no leader|out of service|Not connected/i;
+/** The folder in which `tests/cluster/console.rs` has built the programs of `workers`. */
+const WORKERS = process.env.CONSOLE_TEST_WORKERS;
 
 const addUser = async (name, rights) => (await api("POST", "users", { name, ...rights })).token;
 const tabNames = (tab) => tab.find("navigation", "Channel").getByRole("link").allTextContents();
@@ -35,12 +37,12 @@ async function listens(port) {
   return isOpen;
 }
 
-/** Runs HAProxy with TLS in front of the node until the test ends, and returns its URL. */
+/** Runs HAProxy with TLS in front of the node until the test ends, and returns its URL and its certificate's file. */
 async function startHaproxy(context) {
   const dir = mkdtempSync(join(tmpdir(), "aqueduct-console-"));
   context.after(() => rmSync(dir, { recursive: true, force: true }));
   const certify = "req -x509 -newkey rsa:2048 -nodes -subj /CN=127.0.0.1 -out tls.pem -keyout tls.pem.key";
-  execFileSync("openssl", certify.split(" "), { cwd: dir, stdio: "ignore" });
+  execFileSync("openssl", [...certify.split(" "), "-addext", "subjectAltName=IP:127.0.0.1"], { cwd: dir, stdio: "ignore" });
   const port = await freePort();
   const settings = `
     global
@@ -58,14 +60,15 @@ async function startHaproxy(context) {
   const haproxy = spawn("haproxy", ["-db", "-f", "haproxy.cfg"], { cwd: dir, stdio: "ignore" });
   context.after(() => haproxy.kill("SIGKILL"));
   await until(() => listens(port));
-  return `https://127.0.0.1:${port}`;
+  return { url: `https://127.0.0.1:${port}`, certificate: join(dir, "tls.pem") };
 }
 
 browserTest("a user with only the right read sees its channels and their events", async (open) => {
   await api("PUT", "channels/board.prices");
   await api("PUT", "channels/wages");
   await api("POST", "channels/board.prices/events?type=price.changed", "42");
-  const tab = await open("channels", { token: await addUser("screen", { read: ["board.*"] }) });
+  const token = await addUser("screen", { read: ["board.*"] });
+  const tab = await open("channels", { token });
   await until(() => tab.keys("Channels"), ["board.prices"]);
 
   await tab.find("link", "board.prices").click();
@@ -73,6 +76,12 @@ browserTest("a user with only the right read sees its channels and their events"
   assert.deepEqual(await tabNames(tab), ["Events"]);
   assert.deepEqual(await tab.find("alert").allTextContents(), []);
   assert.equal(await tab.find("button", "Publish").count(), 0);
+
+  await tab.find("link", "Overview").click();
+  await tab.page.getByText("Backlogs and alarms are not shown").waitFor();
+  assert.equal(await tab.page.getByText("Backlog", { exact: true }).count(), 0);
+  const { channels } = await api("GET", "channels", undefined, { Authorization: `Bearer ${token}` });
+  assert.deepEqual(channels.map(({ name }) => name), ["board.prices"]);
 });
 
 browserTest("the node says what a user may do with a channel and a proxy", async () => {
@@ -175,12 +184,24 @@ browserTest("an error in a body names its field, and no column", async (open) =>
   await tab.answer("Cancel");
 });
 
-browserTest("the console works behind TLS and HAProxy, and shows stack traces there", async (open, context) => {
-  if (["haproxy", "openssl"].some((tool) => spawnSync(tool, ["-v"]).error)) {
-    assert.ok(!process.env.AQUEDUCT_REQUIRE_TOOLS, "haproxy and openssl are required");
-    return context.skip("haproxy or openssl is not installed");
+browserTest("behind TLS and HAProxy, the console shows the stack traces of TypeScript and Go workers", async (open, context) => {
+  if (!WORKERS || ["haproxy", "openssl"].some((tool) => spawnSync(tool, ["-v"]).error)) {
+    assert.ok(!process.env.AQUEDUCT_REQUIRE_TOOLS, "the workers, haproxy and openssl are required");
+    return context.skip("the workers are not built, or haproxy or openssl is not installed");
   }
-  const url = await startHaproxy(context);
+  const { url, certificate } = await startHaproxy(context);
+  const workers = [
+    ["typescript", [process.execPath, "--enable-source-maps", "worker.js"], /^RangeError\n +at lookUp \(.*worker\.ts:8:9\)/],
+    ["go", ["./worker"], /main\.lookUp\n\t.*worker\.go:13\n/],
+  ];
+  for (const [queue, [program, ...words]] of workers) {
+    await api("PUT", `channels/${queue}`);
+    await api("PUT", `channels/${queue}/proxies/workers`, { qos: { redelivery_delay: "10m" } });
+    const options = { cwd: WORKERS, env: { TOKEN: rootToken }, stdio: ["ignore", "ignore", "inherit"] };
+    const worker = spawn(program, [...words, url, certificate, queue], options);
+    context.after(() => worker.kill("SIGKILL"));
+  }
+
   // The browser can be told to take the certificate only once there is a tab.
   const node = { ...nodes[0] };
   const tab = await open("", { node, token: null });
@@ -188,27 +209,20 @@ browserTest("the console works behind TLS and HAProxy, and shows stack traces th
   const browser = await tab.page.context().newCDPSession(tab.page);
   await browser.send("Security.setIgnoreCertificateErrors", { ignore: true });
   node.url = url;
-
-  const proxy = "channels/balanced/proxies/work";
-  await api("PUT", "channels/balanced");
-  await api("PUT", proxy);
-  await tab.open("channels/balanced/events");
+  await tab.open("");
   await tab.signIn(rootToken);
-  await tab.shows("balanced");
-  const traces = {
-    typescript: "RangeError: no such user\n    at lookUp (file:///app/work.ts:3:9)",
-    go: "main.(*Mailer).send\n\t/app/main.go:17\n",
-  };
-  for (const [id, stack_trace] of Object.entries(traces)) {
-    await tab.open("channels/balanced/events?live=1");
-    await tab.shows("balanced");
-    await api("POST", "channels/balanced/events/batch", [{ specversion: "1.0", source: "/shop", type: `from.${id}`, id }]);
-    await tab.row(`from.${id}`).waitFor();
-    const { deliveries } = await api("POST", `${proxy}/pull`, { max: 1, wait_ms: 30_000 });
-    await api("POST", `${proxy}/settle`, { nack: [deliveries[0].token], reason: "it broke", delay_ms: 600_000, stack_trace });
-    await tab.open(proxy);
-    await tab.row(id).getByRole("button", { name: "Stack trace" }).click();
-    assert.equal(await tab.find("dialog").locator("pre").textContent(), stack_trace);
+  await tab.shows("Overview");
+
+  for (const [queue, , frame] of workers) {
+    await tab.open(`channels/${queue}/events?live=1`);
+    await tab.shows(queue);
+    await api("POST", `channels/${queue}/events/batch`, [{ specversion: "1.0", source: "/shop", type: "greet", id: "ada", data: "Ada" }]);
+    await tab.row("greet").waitFor();
+    await tab.open(`channels/${queue}/proxies/workers`);
+    await tab.row("ada").getByRole("button", { name: "Stack trace" }).click();
+    const shown = await tab.find("dialog").locator("pre").textContent();
+    assert.match(shown, frame);
+    assert.equal(shown, (await api("GET", `channels/${queue}/explain?seq=1`)).proxies[0].stack_trace);
     await tab.answer("Close");
   }
 });
