@@ -215,9 +215,11 @@ async fn a_member_clusters_token_is_verified_before_the_welcome() {
     }
     cluster.lines(&["admin", "create", "default", "cluster.eu"]).await;
     cluster.lines(&["proxy", "create", "default", "to-eu", "--admin", "cluster.eu"]).await;
-    let removed = cluster.run(&["clusters", "rm", "eu"]).await;
-    let said = both(&removed);
-    assert!(removed.status.success() && said.contains("default/to-eu (0 pending)"), "{said}");
+    for line in ["clusters set eu --consume other", "clusters rm eu"] {
+        let output = cluster.run(&Vec::from_iter(line.split(' '))).await;
+        let said = both(&output);
+        assert!(output.status.success() && said.contains("default/to-eu (0 pending)"), "{said}");
+    }
     for node in &cluster.local.nodes {
         let refused = greet(&node.ready.admin_addr, token).await.unwrap_err();
         assert_eq!(refused.code, Code::UnknownCluster);

@@ -49,6 +49,9 @@ Examples:
         /// Redeliver to all durable consumers of the channel.
         #[arg(long)]
         to_all: bool,
+        /// Do not ask, although a limit or a filter may drop events.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Delete dead letters permanently
     #[command(after_help = "Example:

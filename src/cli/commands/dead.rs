@@ -10,7 +10,8 @@ use super::jobs::add_identities;
 use super::receive::{add_event, body_lines, rfc3339};
 use crate::args::{Common, Dead, DeadLetterSelection};
 use crate::server::reports::{
-    IdentifiedLetter, IdentifiedLetters, LetterAction, LettersTaken, find_letters, identify_letters, replay_warnings,
+    IdentifiedLetter, IdentifiedLetters, LetterAction, LettersTaken, find_letters,
+    identify_letters, replay_warnings,
 };
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
@@ -52,7 +53,12 @@ pub async fn run(common: &Common, command: &Dead) -> Result<Exit, Failure> {
 }
 
 /// Warns of what the replay may lose, and then asks at a terminal.
-async fn confirm_replay(admin: &Admin, selection: &DeadLetterSelection, to_all: bool, yes: bool) -> Result<(), Failure> {
+async fn confirm_replay(
+    admin: &Admin,
+    selection: &DeadLetterSelection,
+    to_all: bool,
+    yes: bool,
+) -> Result<(), Failure> {
     let named: SeqRanges = selection.letters.iter().copied().collect();
     let which = (&selection.matching.filter(), Some(named.count()).filter(|count| *count > 0));
     let warnings = replay_warnings(admin, &selection.channel, which, to_all).await;

@@ -6,6 +6,7 @@ mod identities;
 mod job_status;
 mod letters;
 mod remainders;
+mod replays;
 mod search;
 mod until;
 
@@ -18,6 +19,7 @@ pub use self::identities::{IdentifiedLetter, IdentifiedLetters, identify_letters
 pub use self::job_status::{JobStatusReport, job_status_report};
 pub use self::letters::{LetterAction, LettersTaken};
 pub use self::remainders::{last_host_warning, member_proxies_warning};
+pub use self::replays::replay_warnings;
 pub(crate) use self::search::id_filter;
 pub use self::search::{explain_by_id, find_letters};
 pub use self::until::Until;

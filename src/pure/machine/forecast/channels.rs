@@ -7,7 +7,7 @@ use super::protection::is_stricter_quota;
 use super::{Comparison, is_stricter};
 use crate::machine::quotas::keeps_history;
 use crate::machine::{Channel, Machine, QuotaAccount};
-use crate::types::{ChannelId, ForecastWarning, LossKind, Outcome, QosKey, advice};
+use crate::types::{ChannelId, Direction, ForecastWarning, LossKind, Outcome, QosKey, advice};
 
 const AT_NEW_AGE: &str = "when they reach the new age";
 
@@ -46,6 +46,16 @@ impl Comparison<'_> {
                 format!("the dead letters of channel '{}' stay in '{letters}'", old.name());
             let hint = format!("if they are to go too, run {}", advice!(channel_rm, letters));
             self.effects.forecast.warnings.push(ForecastWarning::new(message, &hint, step));
+        }
+        for bridge in self.after.bridges() {
+            let mut legs = bridge.spec().legs.iter();
+            if legs.any(|leg| leg.way == Direction::Import && leg.local == *old.name()) {
+                let (bridge, channel) = (bridge.name(), old.name());
+                let message = format!("bridge '{bridge}' still imports into channel '{channel}'");
+                let hint =
+                    "remove that import too, or the other cluster goes on keeping events for it";
+                self.effects.forecast.warnings.push(ForecastWarning::new(message, hint, step));
+            }
         }
     }
 

@@ -1,20 +1,22 @@
-//! What remains after a member cluster is removed, or a host is drained.
+//! What remains after a member cluster is removed or loses a channel, or a host is drained.
 
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
-use crate::types::{Name, advice};
+use crate::types::{ChannelSet, Name, advice};
 use crate::wire::admin::HostEntry;
 
 /// The proxies that one warning names. Further ones are counted.
 const NAMED_MAX: usize = 20;
 
-/// Names the proxies of a member cluster, which its removal leaves. Returns a message with its hint.
+/// Names the proxies of a member cluster outside the channels that it may still `consume`, because nobody reads
+/// them. Returns a message with its hint.
 pub async fn member_proxies_warning(
     admin: &AdminClient<Network>,
     member: &Name,
+    consume: &ChannelSet,
 ) -> Option<(String, String)> {
     let group = format!("cluster.{member}");
-    let message = match proxies_of(admin, &group).await {
+    let message = match proxies_of(admin, &group, consume).await {
         Ok(proxies) if proxies.is_empty() => return None,
         Ok(mut proxies) => {
             let more = proxies.len().saturating_sub(NAMED_MAX);
@@ -32,15 +34,23 @@ pub async fn member_proxies_warning(
     let removal = advice!(admin_rm, "CHANNEL", group);
     Some((
         message,
-        format!("if it is gone for good, run this for each of their channels: {removal}"),
+        format!(
+            "if it is not to come back to them, run this for each of their channels: {removal}"
+        ),
     ))
 }
 
-/// The proxies of the consumer admins of this name, in all channels.
-async fn proxies_of(admin: &AdminClient<Network>, group: &str) -> Result<Vec<String>, AdminError> {
+/// The proxies of the consumer admins of this name, in all channels but `except`.
+async fn proxies_of(
+    admin: &AdminClient<Network>,
+    group: &str,
+    except: &ChannelSet,
+) -> Result<Vec<String>, AdminError> {
     let mut found = Vec::new();
     let channels = admin.channels().await?.value.channels;
-    for channel in channels.into_iter().filter(|channel| channel.proxies > 0) {
+    for channel in
+        channels.into_iter().filter(|channel| channel.proxies > 0 && !except.has(&channel.name))
+    {
         let proxies = admin.channel(&channel.name).await?.value.proxies;
         for proxy in proxies.into_iter().filter(|proxy| proxy.admin.as_str() == group) {
             found.push(format!("{}/{} ({} pending)", channel.name, proxy.name, proxy.pending));

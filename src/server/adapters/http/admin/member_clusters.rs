@@ -11,6 +11,7 @@ use super::losses::{Outlook, RemovalOptions, RemovalRequest, WithLosses, is_dry_
 use super::users::{OVERLAP, RotateRequest, present};
 use super::{Admin, Reply, made, ok, split, uncached, with};
 use crate::adapters::http::extract::{Json, NoOptions, Path};
+use crate::adapters::http::warning::{Warned, Warnings};
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::client::AdminError;
 use crate::support::reports::member_proxies_warning;
@@ -40,14 +41,15 @@ struct ClusterViews {
     clusters: Vec<ClusterView>,
 }
 
-async fn with_details(admin: &Admin, answer: Answer<ClusterList>) -> Reply {
+async fn with_details(admin: &Admin, answer: Answer<ClusterList>, warnings: Warnings) -> Reply {
     let mut members = admin.member_details().await?.value.members;
     let (head, list) = split(answer);
     let view = |cluster: ClusterEntry| ClusterView {
         details: members.remove(&cluster.name).unwrap_or_default(),
         cluster,
     };
-    ok(&with(&head, ClusterViews { clusters: list.clusters.into_iter().map(view).collect() }))
+    let clusters = list.clusters.into_iter().map(view).collect();
+    ok(&with(&head, warnings.about(ClusterViews { clusters })))
 }
 
 fn new_token() -> Result<(String, TokenDigest), ApiError> {
@@ -63,7 +65,7 @@ fn new_token() -> Result<(String, TokenDigest), ApiError> {
     responses((status = 200, description = "The clusters.", body = Answer<ClusterViews>)))]
 async fn list_clusters(caller: Caller) -> Reply {
     let admin = caller.admin();
-    with_details(&admin, admin.clusters().await?).await
+    with_details(&admin, admin.clusters().await?, Warnings::default()).await
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -153,7 +155,7 @@ struct ClusterRightsRequest {
 /// Set what a member cluster may do
 #[utoipa::path(patch, path = "/v1/clusters/{cluster}", tag = "bridges",
     request_body = ClusterRightsRequest,
-    responses((status = 200, description = "All clusters.", body = Answer<ClusterViews>)))]
+    responses((status = 200, description = "All clusters.", body = Answer<Warned<ClusterViews>>)))]
 async fn change_cluster(
     caller: Caller,
     Path(name): Path<Name>,
@@ -165,7 +167,12 @@ async fn change_cluster(
     if let Some(relay) = body.relay {
         admin.permit_relay(&name, relay).await?;
     }
-    with_details(&admin, admin.permit_cluster(&name, publish, consume).await?).await
+    let answer = admin.permit_cluster(&name, publish, consume.clone()).await?;
+    let mut warnings = Warnings::default();
+    if let Some(consume) = consume {
+        warnings.add_all(member_proxies_warning(&admin, &name, &consume).await);
+    }
+    with_details(&admin, answer, warnings).await
 }
 
 /// Remove a member cluster, and revoke its token
@@ -179,11 +186,13 @@ async fn remove_cluster(caller: Caller, Path(name): Path<Name>, options: Removal
     if is_dry_run(options) {
         // This refuses a caller that may not see the members.
         admin.clusters().await?;
-        outlook.warnings.add_all(member_proxies_warning(&admin, &name).await);
+        outlook
+            .warnings
+            .add_all(member_proxies_warning(&admin, &name, &ChannelSet::default()).await);
         return outlook.dry_run();
     }
     let answer = admin.remove_cluster(&name).await?;
-    outlook.warnings.add_all(member_proxies_warning(&admin, &name).await);
+    outlook.warnings.add_all(member_proxies_warning(&admin, &name, &ChannelSet::default()).await);
     ok(&outlook.added_to(answer))
 }
 

@@ -1,0 +1,81 @@
+//! What a replay of dead letters may lose, because the replayed events meet the limits and filters of today.
+
+use super::find_letters;
+use crate::client::{AdminClient, AdminError};
+use crate::transport::Network;
+use crate::types::limits::DEAD_LETTER_SUFFIX;
+use crate::types::{Name, QosKey, Side, advice};
+use crate::wire::admin::{ChannelReport, DeadLetterFilter};
+
+/// Messages with their hints, for a replay of the letters that match, or of at most `named` of them. A caller
+/// that may not see the channel gets none.
+pub async fn replay_warnings(
+    admin: &AdminClient<Network>,
+    channel: &Name,
+    (filter, named): (&DeadLetterFilter, Option<u64>),
+    to_all: bool,
+) -> Vec<(String, String)> {
+    let origin = channel.as_str().strip_suffix(DEAD_LETTER_SUFFIX).map(Name::new);
+    let origin = origin.and_then(Result::ok).unwrap_or_else(|| channel.clone());
+    let count = async |filter: &DeadLetterFilter| {
+        let matched = find_letters(admin, channel, filter, 0, 1).await?.value.matched;
+        Ok::<_, AdminError>(named.map_or(matched, |named| named.min(matched)))
+    };
+    let warnings = async {
+        let report = admin.channel(&origin).await?.value;
+        let mut warnings = Vec::new();
+        if let Some(limit) = discard_limit(&report) {
+            let pending = report.proxies.iter().map(|proxy| proxy.pending).sum::<u64>();
+            let (whose, events) = (format!("channel '{origin}'"), count(filter).await?);
+            warnings.extend(excess(&whose, QosKey::MAX_QUEUE_LENGTH, limit, pending, events));
+        }
+        for proxy in &report.proxies {
+            let Some(group) = report.admin(Side::Consumer, &proxy.admin) else { continue };
+            let key = QosKey::MAX_EVENTS_PER_CONSUMER;
+            let limit = key.resolve(&[&proxy.qos, &group.qos, &report.qos]).unsigned_abs();
+            let selects = [&proxy.types, &group.types]
+                .iter()
+                .any(|of| of.filter().is_some() || of.has_patterns());
+            let is_other = !to_all && filter.proxy.as_ref().is_some_and(|name| *name != proxy.name);
+            if is_other || (limit == 0 && !selects) {
+                continue;
+            }
+            let own = DeadLetterFilter::new(Some(proxy.name.clone()), filter.reason.clone());
+            let events = count(if to_all { filter } else { &own }).await?;
+            let whose = format!("proxy '{}' of channel '{origin}'", proxy.name);
+            warnings.extend(excess(&whose, key, limit, proxy.pending, events));
+            // With `to_all`, other proxies are expected to take only what they select.
+            if selects && events > 0 && (!to_all || count(&own).await? > 0) {
+                let message = format!(
+                    "{whose} drops the replayed events that do not pass its present filter and types"
+                );
+                let list = advice!(dead_ls, origin);
+                warnings
+                    .push((message, format!("if those have changed, compare them with {list}")));
+            }
+        }
+        Ok::<_, AdminError>(warnings)
+    };
+    warnings.await.unwrap_or_default()
+}
+
+/// The number of pending events beyond which the channel discards.
+fn discard_limit(report: &ChannelReport) -> Option<u64> {
+    let value = |key: QosKey| key.resolve(&[&report.qos]).unsigned_abs();
+    Some(value(QosKey::MAX_QUEUE_LENGTH)).filter(|_| value(QosKey::REJECT_NEW_EVENTS) == 0)
+}
+
+/// Warns if `events` more pass a limit, of which 0 means none.
+fn excess(
+    whose: &str,
+    key: QosKey,
+    limit: u64,
+    pending: u64,
+    events: u64,
+) -> Option<(String, String)> {
+    let lost = (pending + events).saturating_sub(limit).min(events);
+    let message =
+        format!("the replay makes {whose} discard up to {lost} events, because {key} is {limit}");
+    (limit > 0 && lost > 0)
+        .then(|| (message, "raise that limit first, or replay fewer letters".into()))
+}
