@@ -133,7 +133,7 @@ pub use federation::bridge::is_of_bridge;
 pub use federation::has_passed;
 pub use federation::import_binding::ImportBinding;
 pub use federation::reports::{ClusterReportRecord, ReporterId};
-pub use forecast::{Effects, Trial};
+pub use forecast::{Effects, NewSelection, Trial};
 pub use hosts::unknown_host;
 pub use hosts::{Host, HostHealth};
 pub use lane::Lane;

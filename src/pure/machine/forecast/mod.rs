@@ -22,8 +22,8 @@ use std::sync::Arc;
 use self::causes::{Causes, Subject};
 use super::{Channel, Command, Machine, Reply, Target};
 use crate::types::{
-    ChannelId, ExpectedLoss, Forecast, ForecastWarning, LossKind, Name, Outcome, ProxyId,
-    Rejection, SeqRanges, Start, Timestamp,
+    ChannelId, ExpectedLoss, Forecast, ForecastWarning, Interest, LossKind, Name, OnFilterError,
+    Outcome, ProxyId, Rejection, SeqRanges, Start, Timestamp,
 };
 
 /// What the changes of a [`Trial`] do. Each `usize` is the step that causes it.
@@ -38,6 +38,18 @@ pub struct Effects {
     pub removed: Vec<(ProxyId, Name, Name, usize)>,
     /// The users that lose a right.
     pub narrowed: Vec<(Name, usize)>,
+    /// The proxies that lose pending events only to other filters or types.
+    pub selections: Vec<NewSelection>,
+}
+
+/// What selects the events of a proxy after the changes.
+#[derive(Debug)]
+pub struct NewSelection {
+    pub channel: Name,
+    pub proxy: Name,
+    pub interest: Interest,
+    pub on_error: OnFilterError,
+    pub keeps_unknown: bool,
 }
 
 /// A copy of the state on which changes are tried.

@@ -1,6 +1,6 @@
 //! The pending events that proxies lose, from their effective settings before and after.
 
-use super::{Comparison, is_stricter};
+use super::{Comparison, NewSelection, is_stricter};
 use crate::machine::{Channel, Machine, Proxy, is_of_bridge};
 use crate::types::{
     EventType, ExpectedLoss, ForecastWarning, LossKind, OnFilterError, Outcome, ProxyId, Seq,
@@ -69,6 +69,15 @@ impl Comparison<'_> {
             risks.retain(|(_, events)| *events > 0);
             let bound = risks.iter().map(|(_, events)| events).sum::<u64>().min(is.pending());
             add((bound, is.pending()), false);
+            if successor.id() == proxy.id() && matches!(risks[..], [(Outcome::Filtered, _)]) {
+                self.effects.selections.push(NewSelection {
+                    channel: new.name().clone(),
+                    proxy: successor.name().clone(),
+                    interest: after.interest(successor),
+                    on_error: successor.on_filter_error(),
+                    keeps_unknown: successor.keeps_unknown(),
+                });
+            }
             self.effects
                 .at_risk
                 .extend(risks.iter().map(|(outcome, _)| (successor.id(), *outcome, step)));

@@ -37,8 +37,7 @@ impl AdminContext {
         };
         if let Some(Request::Purge { channel, proxy, filter, cursor }) = purge
             && !forecast.losses.is_empty()
-            // A count would tell what the events have to one who may only look at the channel.
-            && (filter.is_none() || caller.meets(Need::AnyOf(&[Right::Consume, Right::Manage], &channel)))
+            && (filter.is_none() || may_know_contents(caller, &channel))
         {
             let counted = self
                 .count_purge((&channel, &proxy), filter.as_deref(), cursor, &mut forecast)
@@ -48,23 +47,23 @@ impl AdminContext {
         forecast
     }
 
-    /// The same for steps. It also looks for the names of new filters.
+    /// The same for steps. It also looks for the names of new filters, and counts what they drop.
     pub(super) async fn forecast_of_steps(
         &self,
         caller: &Principal,
         steps: Vec<(usize, Step)>,
     ) -> Forecast {
-        let (Effects { mut forecast, .. }, filters) = self.try_steps(steps).await;
+        let (Effects { mut forecast, mut selections, .. }, filters) = self.try_steps(steps).await;
         hide_other_channels(caller, &mut forecast);
         for (index, filter) in filters {
-            // Who may only look at a channel must not learn which names its events have.
-            let channel = &filter.channel_name;
-            let may_know = caller.meets(Need::AnyOf(&[Right::Consume, Right::Manage], channel));
-            if forecast.refusal.is_none() && may_know {
+            if forecast.refusal.is_none() && may_know_contents(caller, &filter.channel_name) {
                 let checked = filter.check(&self.events_cluster(), self.env()).await;
                 forecast.refusal = checked.err().map(|refusal| (index, refusal));
             }
         }
+        selections
+            .retain(|new| forecast.refusal.is_none() && may_know_contents(caller, &new.channel));
+        self.count_filtered(selections, &mut forecast).await;
         forecast
     }
 
@@ -203,6 +202,11 @@ impl AdminContext {
         let (effects, _) = self.try_steps(vec![(0, Step::Change(finished(command.clone())))]).await;
         effects.forecast.refusal.map_or(Ok(()), |(_, rejection)| Err(rejection))
     }
+}
+
+/// Whether the caller may learn what the events have, as a count of a filter or a missing name tells.
+fn may_know_contents(caller: &Principal, channel: &Name) -> bool {
+    caller.meets(Need::AnyOf(&[Right::Consume, Right::Manage], channel))
 }
 
 /// Replaces the losses in channels that the caller may not see, as a shared quota causes them, by one without a

@@ -31,6 +31,7 @@ mod clusters;
 mod connections;
 mod context;
 mod copies;
+mod counts;
 mod cron;
 mod cron_report;
 mod dead_letters;

@@ -1,7 +1,5 @@
 //! Admin operations that purge a proxy's pending events, or move the proxy.
 
-use std::time::{Duration, Instant};
-
 use super::context::{AdminContext, after_change};
 use super::drafts::Draft;
 use super::qos::find_channel;
@@ -9,14 +7,8 @@ use super::rejections::{find_proxy, unexpected_reply};
 use super::report;
 use super::scan::{Candidates, Criteria, Selected};
 use crate::core::machine::{Channel, Command, Machine, Proxy, Reply};
-use crate::types::{
-    Code, ExpectedLoss, Forecast, ForecastWarning, LossKind, Name, Rejection, SeqRange, SeqRanges,
-    Start, limits,
-};
+use crate::types::{Code, Name, Rejection, SeqRange, SeqRanges, Start, limits};
 use crate::wire::admin::{ProxyMoved, PurgeCursor, Purged};
-
-/// How long a forecast evaluates the filter of a purge. It has to end well before its caller gives up.
-const COUNT_TIME_MAX: Duration = Duration::from_secs(4);
 
 impl AdminContext {
     /// Purges one page of a proxy's pending events: the first, or the one at `cursor`.
@@ -57,50 +49,6 @@ impl AdminContext {
         (purged.filter_errors, purged.unreadable) = (selected.filter_errors, selected.unreadable);
         purged.next = (rest.from < rest.end).then_some(rest);
         Ok(purged)
-    }
-
-    /// Makes the forecast of a purge exact, unless that takes too long. Its loss is all that is pending so far.
-    pub(super) async fn count_purge(
-        &self,
-        (channel, name): (&Name, &Name),
-        filter: Option<&str>,
-        mut cursor: Option<PurgeCursor>,
-        forecast: &mut Forecast,
-    ) -> Result<(), Rejection> {
-        let (began, mut count, mut errors) = (Instant::now(), 0, 0);
-        let pending = loop {
-            let (mut rest, candidates, pending) =
-                self.read_proxy(channel, name, |machine, channel, proxy| {
-                    let rest = rest_of_purge(machine, channel, proxy, cursor)?;
-                    let (origin, range) = (self.origin(channel), rest.from..rest.end);
-                    if filter.is_none() {
-                        count = machine.pending_before(proxy.id(), rest.end);
-                    }
-                    let page = |_| Candidates::new(machine, channel, origin, Some(proxy), range);
-                    Ok((rest, filter.map(page), machine.pending(proxy)))
-                })?;
-            let Some(candidates) = candidates.filter(|_| rest.from < rest.end) else {
-                break pending;
-            };
-            if began.elapsed() > COUNT_TIME_MAX {
-                return Ok(());
-            }
-            let selected = self.scan(candidates, Criteria::of_filter(filter)?).await?;
-            count += selected.events.len() as u64;
-            errors += selected.filter_errors.count + selected.unreadable.len() as u64;
-            rest.from = rest.from.max(selected.next);
-            cursor = Some(rest);
-        };
-        let place = (channel, Some(name));
-        let loss =
-            ExpectedLoss::of_events(LossKind::Pending, place, (count, pending.max(count)), true, 0);
-        forecast.losses = Vec::from_iter((count > 0).then_some(loss));
-        if errors > 0 {
-            let message =
-                format!("the filter cannot judge {errors} of the pending events, which stay");
-            forecast.warnings.push(ForecastWarning::new(message, "", 0));
-        }
-        Ok(())
     }
 
     /// Settles those of `sequences` that are pending as `skipped`, and returns their number.
@@ -182,7 +130,7 @@ impl AdminContext {
 }
 
 /// The events that a purge has yet to consider, from the first pending one on.
-fn rest_of_purge(
+pub(super) fn rest_of_purge(
     machine: &Machine,
     channel: &Channel,
     proxy: &Proxy,

@@ -137,6 +137,11 @@ impl Candidates {
         SeqRange { first, last: self.next.saturating_sub(1) }
     }
 
+    /// Their sequences, in order.
+    pub fn sequences(&self) -> Vec<Seq> {
+        self.events.iter().map(|event| event.seq).collect()
+    }
+
     /// Whether the first of them is sealed. A scan then only loads its records, for the next scan.
     pub fn awaits_records(&self) -> bool {
         self.sealed.is_some() && self.events.is_empty()
@@ -157,7 +162,6 @@ impl Candidates {
     }
 }
 
-/// The origin of an event in a dead-letter channel.
 /// The result of one page.
 #[derive(Default)]
 pub(super) struct Selected {

@@ -1,7 +1,6 @@
 // Tries a filter on a channel's events, and applies it to a proxy.
 
 import { api, path } from "../lib/api.js";
-import { count } from "../lib/format.js";
 import { may } from "../lib/rights.js";
 import { ask } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
@@ -27,17 +26,6 @@ async function mistakeIn(filter) {
   return h("div", { role: "alert" }, note("bad", errorText(error), h("pre", {}, error.pointer)));
 }
 
-/** The forecast of a filter names all pending events. That of a purge counts those that do not pass. */
-async function forecastOf(route, filter) {
-  const answer = await api.dryRun("PUT", `${route}/filter`, { filter });
-  if (!answer.losses?.length) return [answer];
-  // If they cannot be counted, the upper limit is still true.
-  const purge = await api.dryRun("POST", `${route}/purge`, { filter: `NOT (${filter})` }).catch(() => null);
-  const [loss] = purge?.losses ?? [];
-  const message = loss?.exact && `the filter rejects ${count(loss.events)} of the events that are pending now`;
-  return [message && { warnings: [{ message }] }, answer];
-}
-
 async function askToApply(channel, filter, chosen) {
   const { proxies } = await api.get(path`channels/${channel}/proxies`);
   if (proxies.length === 0)
@@ -55,7 +43,7 @@ async function askToApply(channel, filter, chosen) {
     ],
     fields: selectField("Proxy", "proxy", choices, { value: chosen }),
     verb: "Apply",
-    forecast: ({ proxy }) => forecastOf(proxyPath(channel, proxy), filter),
+    forecast: async ({ proxy }) => [await api.dryRun("PUT", `${proxyPath(channel, proxy)}/filter`, { filter })],
     async run({ proxy }, query) {
       await setFilter(channel, proxy, filter, query);
       return `The filter was applied to ${proxy}.`;
