@@ -94,6 +94,29 @@ async fn dry_runs_say_what_would_be_lost_and_change_nothing() {
 }
 
 #[tokio::test]
+async fn the_forecast_of_a_filter_counts_the_events_that_it_rejects_or_cannot_judge() {
+    let cluster = cluster(1, &[]).await;
+    for line in [
+        "channel create c",
+        "proxy create c p",
+        "proxy create c lenient --qos on_filter_error=deliver",
+        "pub c x --count 5 --field m=1",
+        "pub c x --count 3 --field n=0",
+        "pub c x --count 2 --field n=1",
+    ] {
+        json(&cluster, line).await;
+    }
+    for (proxy, events) in [("p", 8), ("lenient", 3)] {
+        let answer = json(&cluster, &format!("filter set c n=1 --proxy {proxy} --dry-run")).await;
+        assert_eq!(losses(&answer), json!([["pending", "c", events]]), "{proxy}");
+        assert_eq!(answer["losses"][0]["exact"], true, "{proxy}");
+    }
+    // A filter that drops nothing needs no consent.
+    run(&cluster, "filter set c n>=0 --proxy lenient", 0).await;
+    assert_eq!(pending(&cluster, "c").await, json!([10, 10]));
+}
+
+#[tokio::test]
 async fn a_change_that_loses_events_needs_consent_on_every_way_in() {
     let cluster = secured_cluster(3, "").await;
     for line in ["channel create c", "proxy create c p", "pub c x --count 9 --field n=0"] {
@@ -377,6 +400,9 @@ async fn a_reader_gets_events_and_last_values_but_nothing_of_a_proxy() {
         let text = run_as(&cluster, &reader, line, 0).await;
         assert!(text.contains("hello"), "{line}: {text}");
     }
+    let listed = run_as(&cluster, &reader, "channel ls -o json", 0).await;
+    let first = &serde_json::from_str::<Value>(&listed).unwrap()["channels"][0];
+    assert_eq!((&first["name"], &first["proxies_hidden"]), (&json!("c"), &json!(true)), "{listed}");
     for line in [
         "pull c --name billing",
         "sub c --name billing --max 1",

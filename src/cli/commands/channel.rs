@@ -110,7 +110,7 @@ fn list(answer: &Answer<ChannelListing>) -> String {
             channel.name.to_string(),
             output::count(channel.last_seq),
             output::count(channel.retained),
-            output::count(channel.proxies),
+            if channel.proxies_hidden { "-".into() } else { output::count(channel.proxies) },
             if channel.best_effort { "best effort" } else { "persistent" }.to_string(),
         ]);
     }

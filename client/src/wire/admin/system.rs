@@ -87,7 +87,8 @@ impl ChannelReport {
     /// The channel's line of `channel ls`.
     pub(crate) fn entry(self) -> ChannelEntry {
         let ChannelReport { id, name, last_seq, retained, proxies, best_effort, .. } = self;
-        ChannelEntry { id, name, last_seq, retained, proxies: proxies.len() as u64, best_effort }
+        let (proxies, proxies_hidden) = (proxies.len() as u64, false);
+        ChannelEntry { id, name, last_seq, retained, proxies, proxies_hidden, best_effort }
     }
 }
 

@@ -395,8 +395,11 @@ pub struct ChannelEntry {
     pub last_seq: Seq,
     /// Events that can still be read.
     pub retained: u64,
-    /// The number of durable proxies.
+    /// The number of durable proxies, unless they are hidden.
     pub proxies: u64,
+    /// Whether the caller has only the right `read`, which shows no proxies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub proxies_hidden: bool,
     /// Whether events are kept only in the leader's memory.
     pub best_effort: bool,
 }

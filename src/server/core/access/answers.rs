@@ -39,7 +39,13 @@ impl<'a> Visibility<'a> {
         let principal = self.principal;
         match response {
             Response::Channels(Ok(answer)) => {
-                answer.value.channels.retain(|channel| principal.meets(Need::View(&channel.name)));
+                answer.value.channels.retain_mut(|channel| {
+                    if principal.meets(Need::View(&channel.name)) {
+                        return true;
+                    }
+                    (channel.proxies, channel.proxies_hidden) = (0, true);
+                    principal.meets(Need::Read(&channel.name))
+                });
             }
             Response::ClusterInfo(Ok(info)) if !principal.meets(Need::Monitor) => {
                 for member in info.members.iter_mut().chain(&mut info.leader) {

@@ -226,6 +226,7 @@ pub fn entries(machines: &MachinePair) -> Vec<ChannelEntry> {
         last_seq: last_seq(channel),
         retained: channel.retained().events,
         proxies: channel.proxies().count() as u64,
+        proxies_hidden: false,
         best_effort: channel.admission().best_effort,
     };
     let listed = machines.all_channels().filter(|channel| !channel.is_system());
