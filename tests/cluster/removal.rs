@@ -4,7 +4,7 @@ use std::process::{Output, Stdio};
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::process::Command;
+use tokio::process::{Child, ChildStdout, Command};
 
 use crate::http::client::Http;
 use crate::real_clients::tools;
@@ -119,6 +119,67 @@ async fn add_dead_letter(cluster: &Cluster, number: u64) {
     cluster.until("the event is a dead letter", has_it).await;
 }
 
+/// A command at a terminal, whose questions are answered one by one.
+struct Terminal {
+    child: Child,
+    screen: BufReader<ChildStdout>,
+}
+
+impl Terminal {
+    fn run(cluster: &Cluster, line: &str) -> Terminal {
+        let mut script = Command::new("script");
+        script.args(["-qec", &format!("\"$AQ\" {line} --servers $SERVERS"), "/dev/null"]);
+        script.env("AQ", binary()).env("SERVERS", cluster.servers()).kill_on_drop(true);
+        script.current_dir(cluster.path("")).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = script.spawn().unwrap();
+        Terminal { screen: BufReader::new(child.stdout.take().unwrap()), child }
+    }
+
+    /// The screen up to the end of the next question.
+    async fn question(&mut self) -> String {
+        let mut question = Vec::new();
+        self.screen.read_until(b'?', &mut question).await.unwrap();
+        String::from_utf8_lossy(&question).into()
+    }
+
+    async fn answer(&mut self, text: &str) {
+        let keyboard = self.child.stdin.as_mut().unwrap();
+        keyboard.write_all(format!("{text}\n").as_bytes()).await.unwrap();
+    }
+
+    async fn succeeds(mut self) -> bool {
+        self.child.wait().await.unwrap().success()
+    }
+}
+
+#[tokio::test]
+async fn a_terminal_is_asked_again_if_the_loss_has_grown_during_the_question() {
+    let Some(_) = tools::script() else { return };
+    let cluster = cluster(1, &[]).await;
+    for line in ["channel create c", "proxy create c p", "pub c x --field n=0"] {
+        must(&cluster, line).await;
+    }
+    std::fs::write(cluster.path("c.toml"), "[channels.c]\n").unwrap();
+    let lines = [
+        "filter set c n=1 --proxy p",
+        "apply c.toml --prune --channels c",
+        "proxy rm c p",
+        "events erase c --filter n=0",
+    ];
+    for (line, pending) in lines.into_iter().zip(2..) {
+        let mut terminal = Terminal::run(&cluster, line);
+        terminal.question().await;
+        must(&cluster, "pub c x --field n=0").await;
+        terminal.answer("y").await;
+        let second = terminal.question().await;
+        let has_grown = second.contains("has grown");
+        assert!(has_grown && second.contains(&format!("s {pending} events")), "{line}: {second}");
+        terminal.answer("n").await;
+        assert!(!terminal.succeeds().await, "{line}");
+        assert_eq!(backlogs(&cluster).await, [pending], "{line}");
+    }
+}
+
 #[tokio::test]
 async fn a_dead_letter_that_arrives_during_the_question_is_not_dropped() {
     let Some(_) = tools::script() else { return };
@@ -126,19 +187,74 @@ async fn a_dead_letter_that_arrives_during_the_question_is_not_dropped() {
     must(&cluster, "proxy create default p --filter missing=1 --qos on_filter_error=dead_letter")
         .await;
     add_dead_letter(&cluster, 1).await;
-    let mut script = Command::new("script");
-    script.args(["-qec", "\"$AQ\" dead drop default --all --servers $SERVERS", "/dev/null"]);
-    script.env("AQ", binary()).env("SERVERS", cluster.servers()).kill_on_drop(true);
-    let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let mut screen = BufReader::new(child.stdout.take().unwrap());
-    let mut question = Vec::new();
-    screen.read_until(b'?', &mut question).await.unwrap();
-    let question = String::from_utf8_lossy(&question);
+    let mut terminal = Terminal::run(&cluster, "dead drop default --all");
+    let question = terminal.question().await;
     assert!(question.contains("Drop all 1 of them?"), "{question}");
     add_dead_letter(&cluster, 2).await;
-    child.stdin.as_mut().unwrap().write_all(b"y\n").await.unwrap();
-    assert!(child.wait().await.unwrap().success());
+    terminal.answer("y").await;
+    assert!(terminal.succeeds().await);
     assert_eq!(must(&cluster, "dead ls default").await["letters"][0]["seq"], 2);
+
+    let mut terminal = Terminal::run(&cluster, "dead drop default 2..3");
+    let question = terminal.question().await;
+    assert!(question.contains("Drop up to 1 of them?"), "{question}");
+    add_dead_letter(&cluster, 3).await;
+    terminal.answer("y").await;
+    assert!(!terminal.succeeds().await, "a letter that it names is left");
+    assert_eq!(must(&cluster, "dead ls default").await["letters"][0]["seq"], 3);
+}
+
+#[tokio::test]
+async fn setting_a_schedule_again_names_what_it_loses() {
+    let Some(_) = tools::script() else { return };
+    let cluster = cluster(1, &[]).await;
+    must(&cluster, "cron set default s @yearly build --type due --zone Asia/Tokyo").await;
+    let whole = "cron set default s @monthly other --type late --zone Europe/Berlin";
+    let screen = both(&at_terminal(&cluster, whole, "n").await);
+    assert!(!screen.contains("given again") && screen.contains("@monthly"), "{screen}");
+
+    let (bare, lost) = ("cron set default s @yearly", ["its data", "its type", "Europe/Berlin"]);
+    let screen = both(&at_terminal(&cluster, bare, "n").await);
+    assert!(screen.contains("[y/N]") && lost.iter().all(|part| screen.contains(part)), "{screen}");
+    assert_eq!(must(&cluster, "cron show default s").await["schedule"], "@monthly");
+
+    let said = String::from_utf8(run(&cluster, bare).await.stderr).unwrap();
+    assert!(lost.iter().all(|part| said.contains(part)), "{said}");
+    assert_eq!(must(&cluster, "cron show default s").await["zone"], "UTC");
+    let screen = both(&at_terminal(&cluster, "cron set default s @monthly", "n").await);
+    assert!(!screen.contains("given again") && screen.contains("@monthly"), "{screen}");
+}
+
+#[tokio::test]
+async fn a_replay_names_the_limits_and_filters_that_may_drop_events() {
+    let Some(_) = tools::script() else { return };
+    let cluster = cluster(1, &[]).await;
+    must(&cluster, "proxy create default p --filter missing=1 --qos on_filter_error=dead_letter")
+        .await;
+    add_dead_letter(&cluster, 1).await;
+    must(&cluster, "pub default x --count 2 --field missing=1").await;
+    must(&cluster, "qos set default max_events_per_consumer=2").await;
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
+    let dry_run = json!({"all": true, "dry_run": true});
+    let answer = http.json("POST", "/v1/channels/default/dead-letters/replay", dry_run).await;
+    let output = at_terminal(&cluster, "dead replay default --all", "n").await;
+    assert!(!output.status.success());
+    for text in [answer.json(200).to_string(), both(&output)] {
+        assert!(
+            text.contains("discard up to 1 events") && text.contains("present filter"),
+            "{text}"
+        );
+    }
+    assert_eq!(must(&cluster, "dead ls default").await["ledger"]["replayed"], 0);
+}
+
+#[tokio::test]
+async fn the_removal_of_a_channel_names_the_bridge_that_imports_into_it() {
+    let cluster = cluster(1, &[]).await;
+    must(&cluster, "channel create c").await;
+    must(&cluster, &format!("bridge add b --to {} --import c", cluster.servers())).await;
+    let answer = must(&cluster, "channel rm c --dry-run").await;
+    assert_eq!(answer["warnings"][0]["message"], "bridge 'b' still imports into channel 'c'");
 }
 
 #[tokio::test]

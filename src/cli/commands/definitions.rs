@@ -148,8 +148,9 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
         outcome.report(&planned, dry_run);
         return Ok(if flags.check && !planned.is_empty() { Exit::CheckFailed } else { Exit::Ok });
     }
-    if !flags.yes {
-        ask(&planned, file.definitions.is_empty()).await?;
+    let count = planned.len();
+    if !flags.yes && ask(&planned, file.definitions.is_empty()).await? {
+        forecast::ask_if_grown(&admin, &order, &mut plan.changes).await?;
     }
     secrets.write()?;
     let with_line = |key: &Key, message: &str| source.failure(file.fault(key, message, "")).message;
@@ -159,7 +160,7 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
             outcome.report(&done, false);
             Exit::Ok
         }
-        Some(failure) => report_failure(common.output, &done, planned.len(), failure),
+        Some(failure) => report_failure(common.output, &done, count, failure),
     })
 }
 
@@ -173,8 +174,8 @@ fn scope(flags: &DefinitionScope) -> Scope {
     }
 }
 
-/// Asks before any change with a warning, and fails if nobody can answer.
-async fn ask(changes: &[&Change], is_file_empty: bool) -> Result<(), Failure> {
+/// Asks before any change with a warning, and fails if nobody can answer. Returns whether it has asked.
+async fn ask(changes: &[&Change], is_file_empty: bool) -> Result<bool, Failure> {
     // A token that becomes valid again must not be lost among many losses.
     let mut changes = changes.to_vec();
     changes.sort_by_key(|change| change.reuse.is_none());
@@ -185,14 +186,15 @@ async fn ask(changes: &[&Change], is_file_empty: bool) -> Result<(), Failure> {
     let emptied = is_file_empty.then(|| "the file is empty, so --prune keeps nothing".to_string());
     let mut stakes = Vec::from_iter(emptied.into_iter().chain(losses));
     if stakes.is_empty() {
-        return Ok(());
+        return Ok(false);
     }
     let more = stakes.len().saturating_sub(STAKES_MAX);
     stakes.truncate(STAKES_MAX);
     stakes.extend((more > 0).then(|| format!("and {more} more warnings")));
     let stake = stakes.join(";\n");
     if confirm::is_wanted(false) {
-        return confirm::ask(&format!("{stake}. Apply the file?"), "nothing was changed").await;
+        confirm::ask(&format!("{stake}. Apply the file?"), "nothing was changed").await?;
+        return Ok(true);
     }
     Err(Failure::from(anyhow::anyhow!("{stake}; nothing was changed"))
         .hint("read the warnings of --dry-run, then pass --yes"))

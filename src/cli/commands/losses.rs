@@ -7,7 +7,7 @@ use crate::args::Common;
 use crate::server::actions::{Action, Preview};
 use crate::support::exit::Failure;
 use crate::support::{confirm, output};
-use crate::types::{Forecast, ForecastWarning};
+use crate::types::{ExpectedLoss, Forecast, ForecastWarning};
 
 /// The flags of a command that can lose something.
 #[derive(Clone, Copy)]
@@ -27,6 +27,9 @@ impl Review<'_> {
             return Ok(None);
         }
         if confirm::is_wanted(self.yes) {
+            if is_asked(&action.preview) && action.has_grown().await? {
+                ask_again(&action.preview.forecast.losses).await?;
+            }
             action.accept_forecast();
         }
         let (_, result) = action.accepting_losses(self.yes).start();
@@ -35,7 +38,7 @@ impl Review<'_> {
 
     /// Returns whether the command is to go on. A request that will be refused does, to report that itself.
     async fn allows(self, preview: &Preview) -> Result<bool, Failure> {
-        let Preview { forecast, question, is_always_asked, through } = preview;
+        let Preview { forecast, question, through, .. } = preview;
         match &forecast.refusal {
             Some((_, refusal)) if self.dry_run => return Err(refusal.clone().into()),
             Some(_) => return Ok(true),
@@ -59,11 +62,23 @@ impl Review<'_> {
             return Ok(false);
         }
         forecast.losses.iter().for_each(|loss| output::warn(&loss.message, ""));
-        if (*is_always_asked || !forecast.losses.is_empty()) && confirm::is_wanted(self.yes) {
+        if is_asked(preview) && confirm::is_wanted(self.yes) {
             confirm::ask(question, "nothing was changed").await?;
         }
         Ok(true)
     }
+}
+
+fn is_asked(Preview { forecast, is_always_asked, .. }: &Preview) -> bool {
+    forecast.refusal.is_none() && (*is_always_asked || !forecast.losses.is_empty())
+}
+
+/// Asks about losses that have grown during the first question. The answer covers their further growth, because
+/// nobody could confirm a change of a busy channel otherwise.
+pub async fn ask_again(losses: &[ExpectedLoss]) -> Result<(), Failure> {
+    losses.iter().for_each(|loss| output::warn(&loss.message, ""));
+    let question = "The loss has grown since you were asked. Go on, even if it grows further?";
+    confirm::ask(question, "nothing was changed").await
 }
 
 pub fn warn(warnings: &[ForecastWarning]) {

@@ -41,6 +41,15 @@ pub struct Preview {
     pub is_always_asked: bool,
     /// The last event that it can lose, if it leaves later ones.
     pub through: Option<Seq>,
+    /// What can come to lose more while a person reads the forecast.
+    subject: Option<Subject>,
+}
+
+/// What a forecast is about.
+enum Subject {
+    Request(Box<Request>),
+    /// The channel, the events, and whether the filter may read names that no event has.
+    Erasure(Name, Erasure, bool),
 }
 
 impl<'a, T: Send + 'a> Action<'a, T> {
@@ -58,6 +67,26 @@ impl<'a, T: Send + 'a> Action<'a, T> {
     pub fn accepting_losses(mut self, consents: bool) -> Self {
         self.accepted = self.accepted.filter(|_| !consents);
         self
+    }
+
+    /// Makes the forecast again. If it has grown, it replaces the former one, and the result is true.
+    pub async fn has_grown(&mut self) -> Result<bool, AdminError> {
+        let now = match &self.preview.subject {
+            Some(Subject::Request(request)) => {
+                forecast_one(self.admin, (**request).clone()).await?
+            }
+            Some(Subject::Erasure(channel, erasure, if_any)) => {
+                let found = erase(self.admin, channel, erasure, *if_any, true).await?.value;
+                forecast_of_erasure(channel, &found)
+            }
+            None => return Ok(false),
+        };
+        let has_grown =
+            !now.losses.iter().all(|loss| is_within(loss, &self.preview.forecast.losses));
+        if has_grown {
+            self.preview.forecast = now;
+        }
+        Ok(has_grown)
     }
 
     /// Lets it lose what its forecast has, which a person has seen.
@@ -82,6 +111,17 @@ impl<'a, T: Send + 'a> Action<'a, T> {
     }
 }
 
+/// Whether a person who has `seen` some losses has agreed to this one, with all its events.
+pub fn is_within<'a>(
+    loss: &ExpectedLoss,
+    seen: impl IntoIterator<Item = &'a ExpectedLoss>,
+) -> bool {
+    seen.into_iter().any(|seen| {
+        (seen.kind, &seen.channel, &seen.name) == (loss.kind, &loss.channel, &loss.name)
+            && loss.events <= seen.events
+    })
+}
+
 /// Refuses a change whose forecast loses events that are not `accepted`. One that will be refused anyway goes on,
 /// to report that itself.
 pub(crate) fn check_consent(
@@ -99,10 +139,11 @@ pub(crate) fn check_consent(
 
 async fn preview(admin: &Admin, request: Request, question: String) -> Result<Preview, AdminError> {
     Ok(Preview {
-        forecast: forecast_one(admin, request).await?,
+        forecast: forecast_one(admin, request.clone()).await?,
         question,
         is_always_asked: false,
         through: None,
+        subject: Some(Subject::Request(Box::new(request))),
     })
 }
 
@@ -182,7 +223,7 @@ pub async fn purge<'a>(
     };
     let result = admin.purge_within(channel, proxy, filter, cursor).boxed();
     let mut action = prepare(admin, request, String::new(), result).await?;
-    action.preview.through = Some(through);
+    (action.preview.through, action.preview.subject) = (Some(through), None);
     let Preview { forecast, question, .. } = &mut action.preview;
     let count = match forecast.losses.first() {
         Some(loss) if loss.exact => loss.events.unwrap_or(0).to_string(),
@@ -195,13 +236,15 @@ pub async fn purge<'a>(
     );
     if !forecast.losses.is_empty() {
         let activities = admin.backlogs(channel, Some(proxy.clone())).await?.value.activities;
-        forecast.warnings.extend(activities.get(proxy).and_then(unfinished_jobs));
+        forecast.warnings.extend(
+            activities.get(proxy).and_then(|activity| unfinished_jobs(activity, filter.is_some())),
+        );
     }
     Ok(action.always_asked())
 }
 
 /// Names the jobs that one may not think of as pending.
-fn unfinished_jobs(activity: &ProxyActivity) -> Option<ForecastWarning> {
+fn unfinished_jobs(activity: &ProxyActivity, has_filter: bool) -> Option<ForecastWarning> {
     let counts = [
         (activity.running, "running"),
         (activity.retrying, "retrying"),
@@ -210,7 +253,8 @@ fn unfinished_jobs(activity: &ProxyActivity) -> Option<ForecastWarning> {
     let counts = counts.into_iter().filter(|(count, _)| *count > 0);
     let listed = Vec::from_iter(counts.map(|(count, state)| format!("{count} {state}"))).join(", ");
     let message = format!("the pending events include these jobs: {listed}");
-    let hint = "a purge ends them like the others, although a worker may go on with its job";
+    let which = if has_filter { "those that pass its filter" } else { "them like the others" };
+    let hint = &format!("a purge ends {which}, although a worker may go on with its job");
     (!listed.is_empty()).then(|| ForecastWarning::new(message, hint, 0))
 }
 
@@ -232,13 +276,9 @@ pub async fn erase_events<'a>(
     erasure: &'a Erasure,
     (mode, if_any): (ErasureMode, bool),
 ) -> Prepared<'a, Answer<Erased>> {
-    let erase = move |dry_run: bool| match if_any {
-        true => admin.erase_events_if_any(channel, erasure, dry_run).boxed(),
-        false => admin.erase_events(channel, erasure, dry_run).boxed(),
-    };
     let (mut forecast, mut others) = (Forecast::default(), String::new());
     if mode == ErasureMode::WithPreview {
-        let found = erase(true).await?.value;
+        let found = erase(admin, channel, erasure, if_any, true).await?.value;
         if found.results + found.forwarded > 0 {
             let count = found.results + found.forwarded;
             others += &format!("Results and copies in other channels go too: {count} in all. ");
@@ -250,17 +290,7 @@ pub async fn erase_events<'a>(
         for place in found.not_reached.iter().skip(1) {
             others += &format!("Not reached: {place}. ");
         }
-        let counts =
-            [(LossKind::History, found.erased), (LossKind::DeadLetters, found.dead_letters)];
-        for (kind, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
-            forecast.losses.push(ExpectedLoss::of_events(
-                kind,
-                (channel, None),
-                (count, count),
-                true,
-                0,
-            ));
-        }
+        forecast = forecast_of_erasure(channel, &found);
     }
     let which = match erasure {
         Erasure::Key(key) => format!("with the key '{}'", key.escape_debug()),
@@ -269,8 +299,32 @@ pub async fn erase_events<'a>(
     let question = format!(
         "{others}Erase the events of channel '{channel}' {which} for good, even if they were not delivered yet?"
     );
-    let preview = Preview { forecast, question, is_always_asked: false, through: None };
-    Ok(Action::new(admin, preview, erase(mode == ErasureMode::DryRun)))
+    let subject = Some(Subject::Erasure(channel.clone(), erasure.clone(), if_any));
+    let preview = Preview { forecast, question, is_always_asked: false, through: None, subject };
+    let result = erase(admin, channel, erasure, if_any, mode == ErasureMode::DryRun);
+    Ok(Action::new(admin, preview, result))
+}
+
+fn erase<'a>(
+    admin: &'a Admin,
+    channel: &'a Name,
+    erasure: &'a Erasure,
+    if_any: bool,
+    dry_run: bool,
+) -> Outcome<'a, Answer<Erased>> {
+    match if_any {
+        true => admin.erase_events_if_any(channel, erasure, dry_run).boxed(),
+        false => admin.erase_events(channel, erasure, dry_run).boxed(),
+    }
+}
+
+fn forecast_of_erasure(channel: &Name, found: &Erased) -> Forecast {
+    let counts = [(LossKind::History, found.erased), (LossKind::DeadLetters, found.dead_letters)];
+    let loss =
+        |(kind, count)| ExpectedLoss::of_events(kind, (channel, None), (count, count), true, 0);
+    let mut forecast = Forecast::default();
+    forecast.losses = counts.into_iter().filter(|(_, count)| *count > 0).map(loss).collect();
+    forecast
 }
 
 pub async fn seek<'a>(

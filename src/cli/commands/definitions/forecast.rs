@@ -6,9 +6,12 @@ use super::model::{Definition, Key, Kind};
 use super::order::Order;
 use super::plan::Change;
 use crate::client::AdminError;
+use crate::commands::losses;
+use crate::server::actions::is_within;
 use crate::support::connect::Admin;
+use crate::support::exit::Failure;
 use crate::support::output;
-use crate::types::{Name, Rejection};
+use crate::types::{Forecast, Name, Rejection};
 use crate::wire::admin::AdminServiceRequest as Request;
 
 /// Gives each change its losses. Returns the first change that the cluster would refuse, with the reason.
@@ -17,6 +20,50 @@ pub async fn add(
     order: &Order,
     changes: &mut [Change],
 ) -> Result<Option<(Key, Rejection)>, AdminError> {
+    let answer = of_changes(admin, order, changes).await?;
+    if let Some((change, refusal)) = answer.refusal {
+        return Ok(changes.get(change).map(|change| (change.key.clone(), refusal)));
+    }
+    for warning in answer.warnings {
+        if let Some(change) = changes.get(warning.step) {
+            output::warn(&format!("{}: {}", change.key, warning.message), &warning.hint);
+        }
+    }
+    for loss in answer.losses {
+        if let Some(change) = changes.get_mut(loss.step) {
+            change.losses.push(loss);
+        }
+    }
+    Ok(None)
+}
+
+/// Asks again if the changes lose more by now than a person has seen, and then gives them those losses.
+pub async fn ask_if_grown(
+    admin: &Admin,
+    order: &Order,
+    changes: &mut [Change],
+) -> Result<(), Failure> {
+    let mut grown = of_changes(admin, order, changes).await?.losses;
+    grown.retain(|loss| {
+        changes.get(loss.step).is_some_and(|change| !is_within(loss, &change.losses))
+    });
+    if !grown.is_empty() {
+        losses::ask_again(&grown).await?;
+    }
+    for loss in grown {
+        let seen = &mut changes[loss.step].losses;
+        seen.retain(|seen| !is_within(seen, [&loss]));
+        seen.push(loss);
+    }
+    Ok(())
+}
+
+/// The cluster's forecast, in which each step is the index of a change.
+async fn of_changes(
+    admin: &Admin,
+    order: &Order,
+    changes: &[Change],
+) -> Result<Forecast, AdminError> {
     // A new channel has nothing to lose, so it is only needed if another change names it.
     let named = named_channels(changes);
     let is_needed = |request: &Request| match request {
@@ -33,23 +80,12 @@ pub async fn add(
             requests.push(request.clone());
         }
     }
-    let answer = admin.forecast(requests).await?.value;
+    let mut answer = admin.forecast(requests).await?.value;
     let cause = |step: usize| causes.get(step).copied().unwrap_or_default();
-    if let Some((step, refusal)) = answer.refusal {
-        return Ok(changes.get(cause(step)).map(|change| (change.key.clone(), refusal)));
-    }
-    for warning in answer.warnings {
-        if let Some(change) = changes.get(cause(warning.step)) {
-            output::warn(&format!("{}: {}", change.key, warning.message), &warning.hint);
-        }
-    }
-    for mut loss in answer.losses {
-        loss.step = cause(loss.step);
-        if let Some(change) = changes.get_mut(loss.step) {
-            change.losses.push(loss);
-        }
-    }
-    Ok(None)
+    answer.refusal.iter_mut().for_each(|(step, _)| *step = cause(*step));
+    answer.warnings.iter_mut().for_each(|warning| warning.step = cause(warning.step));
+    answer.losses.iter_mut().for_each(|loss| loss.step = cause(loss.step));
+    Ok(answer)
 }
 
 fn named_channels(changes: &[Change]) -> BTreeSet<Name> {
