@@ -58,6 +58,40 @@ browserTest("a purge leaves the events that came after its question", async (ope
   await until(() => pending(proxy), 500);
 });
 
+browserTest("a purge asks again if a seek has brought back more than it has counted", async (open) => {
+  const proxy = await queue("rewound");
+  await publish("rewound", 100);
+  await api("POST", `${proxy}/purge`, { through: 90 });
+  const tab = await open(proxy);
+  await tab.find("button", "Purge").click();
+  await says(tab, "drops 10 events");
+  await api("POST", `${proxy}/seek`, { from: "all" });
+  await tab.answer("Purge");
+  await says(tab, "drops 100 events");
+  assert.equal(await pending(proxy), 100);
+});
+
+browserTest("a reverse proxy's answer is no forecast, and leaves a change's outcome unknown", async (open) => {
+  const proxy = await queue("proxied");
+  await publish("proxied", 9);
+  const tab = await open(proxy);
+  const alerts = (text) => tab.find("dialog").getByRole("alert").filter({ hasText: text }).waitFor();
+  const answerWith = (answer, isMeant) =>
+    tab.page.route("**/purge", (route) => (isMeant(route.request().postDataJSON()) ? route.fulfill(answer) : route.continue()));
+  for (const body of ["{}", "<html>Sign in</html>"]) {
+    await answerWith({ body }, () => true);
+    await tab.find("button", "Purge").click();
+    await alerts("not that of a node");
+    await tab.answer("Cancel");
+  }
+  await answerWith({ status: 502, body: "<html>Bad gateway</html>" }, ({ dry_run }) => !dry_run);
+  await tab.find("button", "Purge").click();
+  await says(tab, "drops 9 events");
+  await tab.answer("Purge");
+  await alerts("may have been made");
+  assert.equal(await pending(proxy), 9);
+});
+
 browserTest("a purge with a filter first says how many events pass it", async (open) => {
   const proxy = await queue("mixed");
   await publish("mixed", 90);
@@ -81,6 +115,18 @@ browserTest("a purge names the jobs that run or are delayed", async (open) => {
   await tab.find("button", "Purge").click();
   await says(tab, "1 running, 2 delayed");
   await tab.answer("Cancel");
+});
+
+browserTest("a purge asks again if jobs have begun to run", async (open) => {
+  const proxy = await queue("starting");
+  await publish("starting", 10);
+  const tab = await open(proxy);
+  await tab.find("button", "Purge").click();
+  await says(tab, "drops 10 events");
+  await api("POST", `${proxy}/pull`, { max: 4 });
+  await tab.answer("Purge");
+  await says(tab, "4 running");
+  assert.equal(await pending(proxy), 10);
 });
 
 browserTest("a removal asks again if it would lose more than it has said", async (open) => {

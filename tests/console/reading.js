@@ -38,14 +38,22 @@ browserTest("the loss is counted before a filter is applied, and again if it gro
   await search(tab, "data.n <= 10");
   await tab.find("button", "Apply to proxy").click();
   await tab.answer("Apply");
-  await tab.find("dialog").getByText("up to 100 events").waitFor();
-  await tab.find("dialog").getByText("The filter rejects 90 of the events").waitFor();
+  await tab.find("dialog").getByText("drops 90 of the 100 events").waitFor();
   await publish("sieved", numbered(50));
   await tab.answer("Apply");
-  await tab.find("dialog").getByText("up to 150 events").waitFor();
+  await tab.find("dialog").getByText("drops 130 of the 150 events").waitFor();
   assert.ok(!(await api("GET", proxy)).filter);
-  await tab.confirm("Apply", "up to 150 events");
+  await tab.confirm("Apply", "drops 130 of the 150 events");
   await until(async () => (await api("GET", proxy)).filter, "data.n <= 10");
+});
+
+browserTest("a search prefers an id that was given to the sequence of an event without one", async (open) => {
+  await api("PUT", "channels/numbers");
+  await api("POST", "channels/numbers/events", "1");
+  await publish("numbers", [{ id: "1" }]);
+  const tab = await open("channels/numbers/events");
+  await search(tab, "1");
+  await tab.page.waitForURL(/seq=2/);
 });
 
 browserTest("a time before the history says that events are no longer retained", async (open) => {

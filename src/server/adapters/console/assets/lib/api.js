@@ -55,13 +55,14 @@ export function queryString(values = {}) {
   return entries.length > 0 ? `?${new URLSearchParams(entries)}` : "";
 }
 
-function noAnswer(method) {
-  return new ApiError(0, {
-    code: "no_answer",
-    message: "this node does not answer",
-    hint: method === "GET" ? "" : "the change may have been made: check before you repeat it",
-  });
+/** The lack of the node's own answer. With `status`, a reverse proxy has answered in its place. */
+function noAnswer(method, status = 0, message = "this node does not answer") {
+  const isUnknown = method !== "GET" && (status === 0 || status >= 500);
+  const hint = isUnknown ? "the change may have been made: check before you repeat it" : "";
+  return new ApiError(status, { code: "no_answer", message, hint });
 }
+
+const FOREIGN = "the answer is not that of a node, so something between the browser and the node has replaced it";
 
 /** Sends a request, and returns its response if the status is a success. */
 export async function send(method, route, { query, headers, body, signal } = {}) {
@@ -75,10 +76,11 @@ export async function send(method, route, { query, headers, body, signal } = {})
   }).catch(() => Promise.reject(noAnswer(method)));
   if (response.ok) return response;
 
-  // A reverse proxy answers with a page of its own.
-  const foreign = { code: "no_answer", message: `the server answered ${response.status}` };
+  const { status } = response;
   const answer = await response.json().catch(() => null);
-  const error = new ApiError(response.status, answer?.error?.message ? answer.error : foreign);
+  const error = answer?.error?.message
+    ? new ApiError(status, answer.error)
+    : noAnswer(method, status, `the server answered ${status}`);
   if (response.status === 401) onUnauthorized(error);
   throw error;
 }
@@ -88,7 +90,12 @@ export async function call(method, route, options = {}) {
   const { timeoutMs = TIMEOUT_MS, parse = JSON.parse, signal, ...rest } = options;
   const signals = [AbortSignal.timeout(timeoutMs), signal].filter(Boolean);
   const response = await send(method, route, { ...rest, signal: AbortSignal.any(signals) });
-  return parse(await response.text().catch(() => Promise.reject(noAnswer(method))));
+  const text = await response.text().catch(() => Promise.reject(noAnswer(method)));
+  try {
+    return parse(text);
+  } catch {
+    throw noAnswer(method, 0, FOREIGN);
+  }
 }
 
 /**
@@ -144,5 +151,10 @@ export const api = {
   /** A POST that changes nothing. Its warnings are the caller's to show. */
   check: (route, body) => withJson("POST", route, body),
   /** The leader's forecast of a request, which changes nothing. */
-  dryRun: (method, route, body = {}) => withJson(method, route, { ...body, dry_run: true }),
+  async dryRun(method, route, body = {}) {
+    const answer = await withJson(method, route, { ...body, dry_run: true });
+    // Otherwise a missing list would read as "nothing is lost".
+    if (!Array.isArray(answer?.losses)) throw noAnswer("GET", 0, FOREIGN);
+    return answer;
+  },
 };

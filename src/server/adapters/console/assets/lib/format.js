@@ -66,7 +66,8 @@ export function clock(ms) {
   return `${date.toLocaleDateString("en", { year, month: "short", day: "numeric" })}, ${time}`;
 }
 
-export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+/** A name such as `max_deliveries` stays as it is. */
+export const capitalized = (text) => (/^[a-z]+[_=]/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1));
 
 /** A message of the API as a sentence. */
 export function sentence(text) {

@@ -174,10 +174,11 @@ function editBridge(bridge) {
   });
 }
 
-function removeBridge({ name }) {
+function removeBridge(bridge) {
+  const { name } = bridge;
   ask({
     title: `Remove bridge ${name}?`,
-    text: "Its proxies are deleted, so their pending events are never transferred. This cannot be undone.",
+    text: ["Its proxies are deleted, so their pending events are never transferred. This cannot be undone. Lag: ", bridgeLagText(bridge)],
     verb: "Remove",
     danger: true,
     forecast: () => Promise.all([api.dryRun("DELETE", path`bridges/${name}`)]),

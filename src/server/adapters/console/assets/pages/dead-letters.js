@@ -34,30 +34,38 @@ function summary(done, verb, key) {
   return [text, ...notes.filter(Boolean)].join(" ");
 }
 
-/** Counts the letters of a selection. `through` is the last sequence that the count covers. */
-async function countLetters(channel, selection, fate) {
+/**
+ * Counts the letters of a selection. `through` is the last sequence that the count covers. With that of an earlier
+ * count, the loss is the least number of letters up to there.
+ */
+async function countLetters(channel, selection, fate, earlier) {
   // Read before the count, so that the count includes every letter up to it.
-  const { last_seq: through } = await api.get(path`channels/${deadLettersOf(channel)}`);
+  const read = () => api.get(path`channels/${deadLettersOf(channel)}`);
+  const { id, last_seq: through } = await read();
   const { matched, spent } = await api.get(lettersPath(channel), { ...selection, max: 1 });
+  const later = earlier === undefined ? 0 : Math.max((await read()).last_seq - earlier, 0);
   const message = `${plural(matched, "dead letter")} will be ${fate}`;
   const hint = `later ones stay${spent > 0 ? `, and so do the jobs that wait for room: ${count(spent)}` : ""}`;
-  return { warnings: [{ message, hint }], through };
+  return { warnings: [{ message, hint }], losses: [{ name: id, events: matched - later }], through };
 }
 
 /** The parts of a question that keep its action to the letters that it has named or counted. */
-function bounded(channel, which, fate, send) {
-  if (which.seqs) return { run: (values) => send(which, values) };
+function bounded(channel, which, fate, send, risks = async () => null) {
+  if (which.seqs) return { showsAtOnce: true, forecast: async (values) => [await risks(values)], run: (values) => send(which, values) };
   return {
-    isBounded: true,
-    forecast: async () => [await countLetters(channel, which, fate)],
+    showsAtOnce: true,
+    forecast: (values) => Promise.all([countLetters(channel, which, fate), risks(values)]),
+    withinBounds: async (_, [{ through }]) => [await countLetters(channel, which, fate, through)],
     run: (values, _, [{ through }]) => send({ ...which, all: true, through }, values),
   };
 }
 
 /** `which` is `{seqs}` or a selection, and `what` says it in words. */
 export function replay(channel, which, what, onDone) {
+  const route = `${lettersPath(channel)}/replay`;
+  const risks = ({ toAll }) => api.dryRun("POST", route, { ...which, to_all: toAll !== undefined });
   async function send(letters, { toAll }) {
-    const done = await api.post(`${lettersPath(channel)}/replay`, { ...letters, to_all: toAll !== undefined });
+    const done = await api.post(route, { ...letters, to_all: toAll !== undefined });
     const message = summary(done, "Replayed", "replayed");
     onDone();
     return message;
@@ -67,7 +75,7 @@ export function replay(channel, which, what, onDone) {
     text: "A replayed event is published again, for the proxy that gave up on it, so its job runs again.",
     fields: checkbox("Offer it to all proxies of the channel", "toAll"),
     verb: "Replay",
-    ...bounded(channel, which, "replayed", send),
+    ...bounded(channel, which, "replayed", send, risks),
   });
 }
 

@@ -39,7 +39,10 @@ export async function findLetter(channel, id) {
 }
 
 export async function findEvent(channel, id) {
-  const { value: seq } = await withId(channel, id).next();
+  const found = withId(channel, id);
+  let { value: seq } = await found.next();
+  // An event without an id of its own has its sequence as one.
+  if (String(seq) === id) seq = (await found.next()).value ?? seq;
   return seq ? href(["channels", channel, "events"], { before: seq + 1, seq }) : null;
 }
 

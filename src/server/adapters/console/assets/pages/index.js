@@ -72,6 +72,7 @@ export function findPage([first = "", channel, tab, proxy]) {
 
   const section = sections.find(({ path }) => path === first);
   if (!section) return deadEnd("Not found", "The console has no page at this address");
-  if (!section.allowed()) return deadEnd(section.title, "This page needs the monitor role");
+  const others = section.allowed === seesLetters ? ", or the right consume or manage" : "";
+  if (!section.allowed()) return deadEnd(section.title, `This page needs the monitor role${others}`);
   return section.page;
 }

@@ -106,7 +106,8 @@ function giveUp(proxy, job) {
     title: `Give up ${named(proxy, job)}?`,
     text: target
       ? `It goes to ${target}, the dead_letter_channel of this proxy, unless that has no proxy or no room.`
-      : "It becomes a dead letter with its last error, and can be replayed from there.",
+      : "It becomes a dead letter with its last error, and can be replayed from there. " +
+        "If the dead letters have reached a limit that was set for them, the oldest one is deleted for it.",
     forecast: endedAttempt(proxy, seq, "it is running, and its lease ends"),
     fields: textField("Reason", "reason", { help: "Optional. It is kept with the dead letter." }),
     verb: "Give up",

@@ -6,7 +6,7 @@ import { cluster } from "../lib/cluster.js";
 import { bytes, clock, count, duration, plural, visible } from "../lib/format.js";
 import { hostTone } from "../lib/health.js";
 import { poll } from "../lib/poll.js";
-import { isMonitor } from "../lib/rights.js";
+import { isMonitor, knowsRights, mayView, withRights } from "../lib/rights.js";
 import { href } from "../lib/route.js";
 import { latestRate, trafficCharts } from "../ui/chart.js";
 import { h } from "../ui/dom.js";
@@ -41,12 +41,15 @@ const ALARMS_MAX = 100;
  */
 const known = {};
 
-function headline({ totals }) {
+/** The channels whose proxies the user may see. For the others, the node reports no backlog. */
+const withBacklogs = (channels) => channels.filter(({ name }) => isMonitor() || mayView(name));
+
+function headline({ totals }, seesBacklog = true) {
   return figures(
     ["Published", latestRate(cluster.samples, "accepted"), `${count(totals.accepted)} in total`],
-    ["Acknowledged", latestRate(cluster.samples, "acked"), `${count(totals.acked)} in total`],
-    ["Backlog", count(totals.pending), `${bytes(totals.pending_bytes)} pending`],
-    ["Channels", count(totals.channels), plural(totals.proxies, "proxy", "proxies")],
+    seesBacklog && ["Acknowledged", latestRate(cluster.samples, "acked"), `${count(totals.acked)} in total`],
+    seesBacklog && ["Backlog", count(totals.pending), `${bytes(totals.pending_bytes)} pending`],
+    ["Channels", count(totals.channels), seesBacklog && plural(totals.proxies, "proxy", "proxies")],
     ["Retained", count(totals.retained), bytes(totals.retained_bytes)],
   );
 }
@@ -92,7 +95,7 @@ function backlogCard({ channels }) {
     { title: "Largest backlogs", aside: link("All channels", ["channels"], { order: "pending" }) },
     table({
       label: "Largest backlogs",
-      rows: channels.slice(0, ROWS),
+      rows: withBacklogs(channels).slice(0, ROWS),
       key: ({ name }) => name,
       none: empty("No channels", "There is no channel that you may see."),
       columns: [
@@ -180,6 +183,7 @@ function hostsCard(hosts) {
  */
 function watchDetails(signal) {
   const readers = {
+    rights: () => withRights(() => withBacklogs(cluster.overview?.channels ?? [])),
     channels: async () => (await api.get("overview", { order: "fullness", max: 20 })).channels,
     quotas: async () => (await api.get("quotas")).quotas,
     ...(isMonitor() && {
@@ -219,6 +223,10 @@ export function overviewPage({ signal }) {
     const quotas = known.quotas?.length > 0 && quotasCard(known.quotas);
     if (!isMonitor()) {
       if (!overview) return missing();
+      if (overview.channels.length > 0 && withBacklogs(overview.channels).length === 0) {
+        const hidden = empty("Backlogs and alarms are not shown", "The right read shows only a channel's events.");
+        return [headline(overview, false), card({}, overview.channels.every(({ name }) => knowsRights(name)) ? hidden : loading())];
+      }
       return [headline(overview), charts, columns(backlogCard(overview), alarmsCard()), quotas];
     }
     if (!overview && (!status || cluster.hasLeader)) return missing();

@@ -116,10 +116,12 @@ export function seekProxy({ channel, name }) {
 
 export function purgeProxy({ channel, name }) {
   const route = `${proxyPath(channel, name)}/purge`;
-  async function count(filter) {
-    const answer = await api.dryRun("POST", route, { filter: filter || null });
-    const none = answer.losses?.length > 0 ? [] : [{ message: "this drops no event" }];
-    return [{ ...answer, warnings: [...none, ...(answer.warnings ?? [])] }];
+  async function count(filter, through) {
+    const answer = await api.dryRun("POST", route, { filter: filter || null, through });
+    if (answer.losses.length === 0) return [{ ...answer, warnings: [{ message: "this drops no event" }, ...(answer.warnings ?? [])] }];
+    // It asks again if the first jobs begin to run while the question is open.
+    const { jobs } = await api.get(`${proxyPath(channel, name)}/jobs`, { state: "running", max: 1 });
+    return [answer, { losses: jobs[0]?.seq <= answer.through ? [{ kind: "attempt" }] : [] }];
   }
   ask({
     title: `Purge proxy ${name} of ${channel}?`,
@@ -129,7 +131,7 @@ export function purgeProxy({ channel, name }) {
     danger: true,
     forecast: ({ filter }) => count(filter),
     showsAtOnce: true,
-    isBounded: true,
+    withinBounds: ({ filter }, [{ through }]) => count(filter, through),
     async run({ filter }, _, [{ through }]) {
       const { purged } = await api.post(route, { filter: filter || null, through });
       return `Purged ${plural(purged, "event")}.`;

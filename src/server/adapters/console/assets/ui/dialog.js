@@ -41,13 +41,14 @@ function losesMore(now, shown) {
  * `forecast` returns the answers to dry runs, each with `warnings` and `losses`. They are shown at once if
  * it takes no values or `showsAtOnce` is set, and otherwise at the first submit.
  * `run` gets the answers that the user has seen, and
- * the query that accepts their losses. With `isBounded`, `run` limits itself to those answers. Otherwise the
- * forecast is made again before `run`, and the dialog asks again if more would be lost.
+ * the query that accepts their losses. The forecast is made again before `run`, and the dialog asks again if more
+ * would be lost. If `run` limits itself to the answers, `withinBounds(values, answers)` forecasts just that.
  */
 export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = false, ...action }) {
-  const { forecast, showsAtOnce = forecast?.length === 0, isBounded, run } = action;
+  const { forecast, showsAtOnce = forecast?.length === 0, withinBounds, run } = action;
   const problem = h("div", { class: "problem" });
   const losses = h("div", { role: "status" });
+  const prompt = h("p", {});
   const submit = h("button", { class: `button ${danger ? "destructive" : "primary"}` }, verb);
   const cancel = button(dismiss, () => dialog.close());
   /** The forecast that the user can see: its `answers`, its `values` as JSON, and how often it has grown. */
@@ -67,8 +68,12 @@ export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = fa
   async function isAgreed(values) {
     if (!forecast) return true;
     const isSeen = shown?.values === keyOf(values);
-    if (isSeen && isBounded) return true;
+    if (isSeen && withinBounds && !losesMore(await withinBounds(values, shown.answers), shown.answers)) return true;
     const answers = await read(values);
+    if (isSeen && withinBounds) {
+      show(answers, values, 0);
+      return askAgain("Nothing was changed, because more would be lost than you were asked about.");
+    }
     if (!isSeen) return !show(answers, values, 0) || askAgain("Nothing was changed yet.");
     // A loss that keeps growing could never be confirmed, so the second question includes its growth.
     const counted = shown.growths < 2 ? answers : answers.map(withoutCounts);
@@ -80,7 +85,8 @@ export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = fa
 
   /** Neither a repeated Enter nor a double click may answer a question that has only just appeared. */
   async function askAgain(why) {
-    losses.append(h("p", {}, `${why} To go on, press ${verb} again.`));
+    prompt.textContent = `${why} To go on, press ${verb} again.`;
+    losses.append(prompt);
     losses.tabIndex = -1;
     losses.focus();
     await new Promise((resolve) => setTimeout(resolve, READING_MS));
@@ -101,10 +107,18 @@ export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = fa
     submit.disabled = false;
   }
 
+  /** A forecast for other values must not stay on the screen. */
+  function oninput({ currentTarget: form }) {
+    if (shown === null || shown.values === keyOf(formValues(form))) return;
+    shown = null;
+    losses.replaceChildren();
+  }
+
   async function carryOut(values) {
     const answers = shown?.answers ?? [];
     // What is sent cannot be taken back.
     cancel.textContent = "Close";
+    prompt.remove();
     try {
       const message = await run(values, consent(answers.some((answer) => answer.losses?.length > 0)), answers);
       dialog.close();
@@ -121,7 +135,7 @@ export function ask({ title, text, fields, verb, dismiss = "Cancel", danger = fa
   const dialog = openDialog(title, () =>
     h(
       "form",
-      { onsubmit, onkeydown: ignoreHeldEnter },
+      { onsubmit, oninput, onkeydown: ignoreHeldEnter },
       cluster.name && detail("Cluster ", h("strong", {}, cluster.name)),
       text && h("p", {}, text),
       fields,

@@ -30,7 +30,11 @@ export function live({ signal, load, render, everyMs = 2000 }) {
       element.className = "live";
       hasContent = true;
     } catch (error) {
-      if (!(error instanceof ApiError)) throw error;
+      if (!(error instanceof ApiError)) {
+        hasContent = false;
+        patch(element, errorNote({ message: "the answer cannot be shown", hint: error.message }));
+        throw error;
+      }
       hasContent &&= error.isOutage;
       element.classList.toggle("stale", hasContent);
       element.classList.toggle("missing", error.status === 404);
