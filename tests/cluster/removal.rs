@@ -241,7 +241,7 @@ async fn a_replay_names_the_limits_and_filters_that_may_drop_events() {
     assert!(!output.status.success());
     for text in [answer.json(200).to_string(), both(&output)] {
         assert!(
-            text.contains("discard up to 1 events") && text.contains("present filter"),
+            text.contains("discard up to 1 of its") && text.contains("present filter"),
             "{text}"
         );
     }

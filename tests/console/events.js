@@ -78,7 +78,7 @@ browserTest("a filter is tried, followed live and applied to a proxy", async (op
 
   await tab.find("button", "Apply to proxy").click();
   await tab.answer("Apply", { Proxy: "review" });
-  await tab.page.getByText(/This drops up to 5 events/).waitFor();
+  await tab.page.getByText(/This drops 2 of the 5 events/).waitFor();
   await tab.answer("Apply");
   await until(async () => (await api("GET", "channels/orders/proxies/review")).filter, "data.total > 100");
 });

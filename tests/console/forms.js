@@ -301,7 +301,7 @@ browserTest("Edit bridge names what a filter drops, and brings back no removed c
   await filterOf("pallets").fill("");
   await filterOf("parcels").fill("type = 'sent'");
   await tab.answer("Save");
-  await tab.confirm("Save", "drops up to 3 events");
+  await tab.confirm("Save", "drops 2 of the 3 events");
   await closed(tab);
   const { filters } = await api("GET", "bridges/depot");
   assert.deepEqual(filters.map(({ local, filter }) => [local, filter]), [["parcels", "type = 'sent'"]]);

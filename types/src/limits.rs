@@ -208,7 +208,7 @@ pub const DEAD_LETTERS_CEILING: u64 = 1_000_000;
 pub const DEAD_LETTERS_MAX: u64 = 100_000;
 /// The same limit as [`DEAD_LETTERS_MAX`], in bytes. The stricter of the two applies.
 pub const DEAD_LETTER_BYTES_MAX: u64 = 1 << 30;
-/// The longest reason stored with a dead letter. Longer ones are truncated.
+/// The longest reason stored with a dead letter. A longer one is cut, and ends in `…`.
 pub const DEAD_LETTER_REASON_BYTES_MAX: usize = 256;
 /// Dead letters that one command may name, counting each range in full. Callers split larger
 /// requests.

@@ -1,5 +1,7 @@
 //! What a replay of dead letters may lose, because the replayed events meet the limits and filters of today.
 
+use std::collections::BTreeSet;
+
 use super::find_letters;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
@@ -23,6 +25,9 @@ pub async fn replay_warnings(
     };
     let warnings = async {
         let report = admin.channel(&origin).await?.value;
+        let filters = admin.filters(&origin).await?.value.proxies.into_iter();
+        let filters = filters.filter(|of| of.filter.is_some() || of.admin_filter.is_some());
+        let has_filter: BTreeSet<Name> = filters.map(|of| of.name).collect();
         let mut warnings = Vec::new();
         if let Some(limit) = discard_limit(&report) {
             let pending = report.proxies.iter().map(|proxy| proxy.pending).sum::<u64>();
@@ -33,9 +38,9 @@ pub async fn replay_warnings(
             let Some(group) = report.admin(Side::Consumer, &proxy.admin) else { continue };
             let key = QosKey::MAX_EVENTS_PER_CONSUMER;
             let limit = key.resolve(&[&proxy.qos, &group.qos, &report.qos]).unsigned_abs();
-            let selects = [&proxy.types, &group.types]
-                .iter()
-                .any(|of| of.filter().is_some() || of.has_patterns());
+            let selects = has_filter.contains(&proxy.name)
+                || proxy.types.has_patterns()
+                || group.types.has_patterns();
             let is_other = !to_all && filter.proxy.as_ref().is_some_and(|name| *name != proxy.name);
             if is_other || (limit == 0 && !selects) {
                 continue;
@@ -74,8 +79,9 @@ fn excess(
     events: u64,
 ) -> Option<(String, String)> {
     let lost = (pending + events).saturating_sub(limit).min(events);
-    let message =
-        format!("the replay makes {whose} discard up to {lost} events, because {key} is {limit}");
+    let message = format!(
+        "the replay makes {whose} discard up to {lost} of its events, because {key} is {limit}"
+    );
     (limit > 0 && lost > 0)
         .then(|| (message, "raise that limit first, or replay fewer letters".into()))
 }
