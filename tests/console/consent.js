@@ -74,7 +74,8 @@ browserTest("a purge asks again if a seek has brought back more than it has coun
 browserTest("a reverse proxy's answer is no forecast, and leaves a change's outcome unknown", async (open) => {
   const proxy = await queue("proxied");
   await publish("proxied", 9);
-  const tab = await open(proxy);
+  // A tab of its own, so that no later test gets these answers.
+  const tab = await open(proxy, {});
   const alerts = (text) => tab.find("dialog").getByRole("alert").filter({ hasText: text }).waitFor();
   const answerWith = (answer, isMeant) =>
     tab.page.route("**/purge", (route) => (isMeant(route.request().postDataJSON()) ? route.fulfill(answer) : route.continue()));
