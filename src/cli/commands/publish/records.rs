@@ -5,6 +5,7 @@ use std::io::{self, BufRead, Read};
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 
 use crate::support::exit::Failure;
 use crate::types::{Code, Rejection, limits};
@@ -174,12 +175,19 @@ impl Records {
     /// counting brackets would wait for more input.
     fn object(&mut self, position: InputPosition) -> Result<Record, Failure> {
         let text_max = self.event_bytes_max * limits::CLOUD_EVENT_TEXT_FACTOR;
-        let mut tee = Tee { input: (&mut self.input).take(text_max as u64), copy: Vec::new() };
-        let parsed = IgnoredAny::deserialize(&mut serde_json::Deserializer::from_reader(&mut tee));
-        let bytes = tee.copy;
         let line_after = |bytes: &[u8]| {
             position.line + bytes.iter().filter(|byte| **byte == b'\n').count() as u64
         };
+        let buffered = self.input.fill_buf().map_err(|error| position.invalid(error))?;
+        if let Some(bytes) = first_value(&buffered[..buffered.len().min(text_max)]) {
+            self.input.consume(bytes.len());
+            self.line = line_after(&bytes);
+            return Ok(Record { position, bytes, is_unterminated: false });
+        }
+        // It is invalid, or passes the buffer's end. This parser is far slower, but can wait for more.
+        let mut tee = Tee { input: (&mut self.input).take(text_max as u64), copy: Vec::new() };
+        let parsed = IgnoredAny::deserialize(&mut serde_json::Deserializer::from_reader(&mut tee));
+        let bytes = tee.copy;
         let (why, read) = match (parsed, std::str::from_utf8(&bytes)) {
             (Ok(_), Ok(_)) => {
                 self.line = line_after(&bytes);
@@ -204,6 +212,12 @@ impl Records {
             if line == position.line { String::new() } else { format!(" (in line {line})") };
         Err(position.invalid(format!("this is not a CloudEvent 1.0: {why}{found}")))
     }
+}
+
+/// The text of the JSON value that `bytes` begin with, if it is whole and valid.
+fn first_value(bytes: &[u8]) -> Option<Vec<u8>> {
+    let value = <&RawValue>::deserialize(&mut serde_json::Deserializer::from_slice(bytes)).ok()?;
+    Some(value.get().as_bytes().to_vec())
 }
 
 /// What the first line suggests if the input is text in another form than lines that end in LF.
@@ -245,7 +259,11 @@ mod tests {
 
     /// Each record as `place=bytes`, and the message of the failure.
     fn split(input: impl Read + Send + 'static, framing: Framing) -> Vec<String> {
-        let records = Records::new(Box::new(BufReader::with_capacity(2, input)), framing, 8);
+        split_buffered(BufReader::with_capacity(2, input), framing)
+    }
+
+    fn split_buffered(input: impl BufRead + Send + 'static, framing: Framing) -> Vec<String> {
+        let records = Records::new(Box::new(input), framing, 8);
         let shown = |record: Record| format!("{}={}", record.position, record.bytes.escape_ascii());
         records.map(|record| record.map_or_else(|failure| failure.message, shown)).collect()
     }
@@ -323,6 +341,54 @@ mod tests {
         ] {
             let last = split(input, Framing::Json).pop().unwrap();
             assert!(last.starts_with(begins) && last.contains(says), "{last}");
+        }
+    }
+
+    /// Input that can be taken only from its buffer.
+    struct OnlyBuffer(&'static [u8]);
+
+    impl Read for OnlyBuffer {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            Err(io::Error::other("it was read past the buffer"))
+        }
+    }
+
+    impl BufRead for OnlyBuffer {
+        fn fill_buf(&mut self) -> io::Result<&[u8]> {
+            Ok(self.0)
+        }
+
+        fn consume(&mut self, count: usize) {
+            self.0 = &self.0[count..];
+        }
+    }
+
+    #[test]
+    fn an_object_within_the_buffer_takes_no_read() {
+        let got = split_buffered(OnlyBuffer(b"{\n}\n{ }"), Framing::Json);
+        assert_eq!(got, [r"line 1={\n}", "line 3={ }"]);
+    }
+
+    #[test]
+    fn records_and_errors_do_not_depend_on_the_size_of_the_buffer() {
+        let of_length = |length: usize| format!("{{{}}}{{}}", " ".repeat(length - 2)).into_bytes();
+        let text_max = 8 * limits::CLOUD_EVENT_TEXT_FACTOR;
+        for input in [
+            of_length(text_max),
+            of_length(text_max + 1),
+            b"[{\"}\":\n[1e999,\"\\ud800\"]},\n{}] x".to_vec(),
+            b"{}\n{\"a\":1\n{}\n".to_vec(),
+            b"{\n\"K\xf6ln\":1}".to_vec(),
+            b"{\"a\nb\":1}".to_vec(),
+            b"{}{\"a\":".to_vec(),
+        ] {
+            let with = |capacity: usize| {
+                let reader = BufReader::with_capacity(capacity, Cursor::new(input.clone()));
+                split_buffered(reader, Framing::Json)
+            };
+            for capacity in 2..=input.len() {
+                assert_eq!(with(capacity), with(1), "{capacity}: {}", input.escape_ascii());
+            }
         }
     }
 
