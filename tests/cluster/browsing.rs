@@ -5,6 +5,9 @@ use std::net::TcpListener;
 use std::process::{Output, Stdio};
 use std::sync::LazyLock;
 
+use aqueduct::client::{AdminClient, AdminOptions};
+use aqueduct::unstable::types::Name;
+use aqueduct::unstable::wire::admin::EventQuery;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
@@ -69,6 +72,24 @@ async fn one(cluster: &Cluster, args: &[&str]) -> Value {
 fn assert_says(output: &Output, exit: i32, expected: &str) {
     assert_eq!(output.status.code(), Some(exit), "{}", both(output));
     assert!(both(output).contains(expected), "no {expected:?} in:\n{}", both(output));
+}
+
+#[tokio::test]
+async fn a_page_reads_no_further_than_the_event_that_fills_it() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["pub", "default", "--count", "5", "--size", "10000"]).await;
+    let admin = AdminClient::new(AdminOptions::new(cluster.local.servers()));
+    for (page_bytes, filter, listed_and_next) in [
+        (None, None, (5, 6)),
+        (Some(15_000), None, (2, 3)),
+        (Some(0), None, (1, 2)),
+        (Some(15_000), Some("type = 'other'"), (0, 3)),
+    ] {
+        let mut query = EventQuery::default();
+        (query.page_bytes, query.filter) = (page_bytes, filter.map(String::from));
+        let page = admin.events(&Name::default_channel(), &query).await.unwrap().value;
+        assert_eq!((page.events.len(), page.next), listed_and_next, "{query:?}");
+    }
 }
 
 #[tokio::test]

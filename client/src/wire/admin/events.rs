@@ -22,6 +22,10 @@ pub struct EventQuery {
     pub end: Option<Seq>,
     /// The most events to return. `None` means no limit but that of a page.
     pub max: Option<u64>,
+    /// A page reads no further than the event that brings it to this many bytes. `None` means the
+    /// server's own limit, and a leader of protocol 18 knows no other.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub page_bytes: Option<u64>,
     /// Only events whose type matches one of these patterns; empty means all.
     pub types: Vec<TypePattern>,
     /// Only events that pass this filter.
@@ -32,8 +36,15 @@ pub struct EventQuery {
 
 impl Default for EventQuery {
     fn default() -> EventQuery {
-        let types = Vec::new();
-        EventQuery { from: Start::All, end: None, max: None, types, filter: None, proxy: None }
+        EventQuery {
+            from: Start::All,
+            end: None,
+            max: None,
+            page_bytes: None,
+            types: Vec::new(),
+            filter: None,
+            proxy: None,
+        }
     }
 }
 

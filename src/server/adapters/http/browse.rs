@@ -158,6 +158,7 @@ fn page_query(selection: Selection) -> Result<EventQuery, ApiError> {
     let max = selection.max.unwrap_or(EVENTS_DEFAULT.into());
     let mut query = EventQuery::default();
     query.max = Some(in_range("max", max, 1, EVENTS_MAX.into())?);
+    query.page_bytes = Some(ANSWER_BYTES);
     query.from = selection.from.unwrap_or(Start::All);
     (query.types, query.filter) = (selection.types, selection.filter);
     Ok(query)
@@ -226,7 +227,7 @@ async fn page_answer(caller: &Caller, page: EventPage, warnings: Warnings) -> Re
     caller.events_answer(bytes, encode).await
 }
 
-/// The part of `page` that fits into an answer.
+/// The part of `page` that fits into an answer. A page of a key, or from an older leader, may be larger.
 fn listing(page: EventPage) -> EventListing {
     let origin =
         Origin::restored(page.cluster_id, &page.channel, page.channel_id, &page.predecessors);

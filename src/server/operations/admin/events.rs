@@ -107,7 +107,8 @@ pub(super) fn criteria(query: &EventQuery) -> Result<Criteria, Rejection> {
         return Err(Rejection::new(Code::BadRequest, message).hint("combine patterns with `*`"));
     }
     let types = query.types.iter().cloned().collect();
-    Ok(Criteria { types, max: query.max, ..Criteria::of_filter(query.filter.as_deref())? })
+    let (max, page_bytes) = (query.max, query.page_bytes);
+    Ok(Criteria { types, max, page_bytes, ..Criteria::of_filter(query.filter.as_deref())? })
 }
 
 /// A proxy's subscription, and the sequence from which its filter is yet to be evaluated.

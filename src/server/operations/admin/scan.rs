@@ -34,6 +34,8 @@ pub(super) struct Criteria {
     pub subscription: Option<(Selector, Seq)>,
     /// The most events to select.
     pub max: Option<u64>,
+    /// Reading ends with the event that brings it to this size, if that is below a page's own.
+    pub page_bytes: Option<u64>,
 }
 
 impl Criteria {
@@ -147,7 +149,8 @@ impl Candidates {
         self.sealed.is_some() && self.events.is_empty()
     }
 
-    /// Drops the events that need not be read: those of other types, and those beyond `max`.
+    /// Drops the events that need not be read: those of other types, and those beyond `max` or
+    /// `page_bytes`.
     fn narrow(&mut self, criteria: &Criteria) {
         let untyped = EventType::default();
         self.events
@@ -155,6 +158,12 @@ impl Candidates {
         let evaluates = criteria.filter.is_some()
             || criteria.subscription.as_ref().is_some_and(|(_, from)| *from < self.next);
         let max = criteria.max.filter(|_| !evaluates).and_then(|max| usize::try_from(max).ok());
+        let mut bytes = 0;
+        let filling = self.events.iter().position(|event| {
+            bytes += u64::from(event.slot.size);
+            criteria.page_bytes.is_some_and(|most| bytes >= most)
+        });
+        let max = max.into_iter().chain(filling.map(|last| last + 1)).min();
         if let Some(max) = max.filter(|max| *max < self.events.len()) {
             self.next = self.events[max].seq;
             self.events.truncate(max);
