@@ -150,3 +150,36 @@ async fn a_consumer_is_told_by_name_what_was_removed() {
         assert!(said.contains(told), "{removal:?}: {said}");
     }
 }
+
+/// Both requests wait for a member that hangs, so their waits must overlap.
+#[tokio::test]
+async fn a_status_report_asks_for_the_nodes_before_the_status_is_answered() {
+    let cluster = cluster(1, &[]).await;
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let admin = AdminClient::new(AdminOptions::new([relay.local_addr().unwrap().to_string()]));
+    let released = std::cell::Cell::new(false);
+    let relaying = async {
+        let (mut from_client, mut to_client) = relay.accept().await.unwrap().0.into_split();
+        let node = TcpStream::connect(&cluster.local.nodes[0].ready.client_addr).await;
+        let (mut from_node, mut to_node) = node.unwrap().into_split();
+        let requests = async {
+            let mut held = Vec::new();
+            while from_client.read_buf(&mut held).await.unwrap() > 0 {
+                let text = String::from_utf8_lossy(&held).to_lowercase();
+                let [status, nodes] = ["\"status\"", "\"nodes\""].map(|name| text.contains(name));
+                if status == nodes {
+                    released.set(released.get() || status);
+                    to_node.write_all(&std::mem::take(&mut held)).await.unwrap();
+                }
+            }
+        };
+        tokio::select! {
+            () = requests => {}
+            _ = tokio::io::copy(&mut from_node, &mut to_client) => {}
+        }
+    };
+    tokio::select! {
+        report = admin.status_report(false) => assert!(report.is_ok() && released.get()),
+        () = relaying => panic!("the client gave up the connection with one request held"),
+    }
+}

@@ -19,9 +19,11 @@ impl<N: Net> AdminClient<N> {
 
     /// Like [`status`](Self::status), with `@system` and the nodes' clocks, timing and differences.
     pub async fn status_report(&self, stale: bool) -> Result<Answer<StatusReport>, AdminError> {
-        let answer = self.status(stale).await?;
+        // This comes first, so that the next two share its connection.
         let system = self.system_channel(stale).await?;
-        let nodes = self.nodes().await?.value;
+        // Each of them waits for a member that hangs.
+        let (answer, nodes) = futures::future::join(self.status(stale), self.nodes()).await;
+        let (answer, nodes) = (answer?, nodes?.value);
         let mut bridge_details = Default::default();
         if !stale && !answer.value.bridges.is_empty() {
             bridge_details = self.bridge_details().await?.value.bridges;
