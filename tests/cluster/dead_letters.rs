@@ -1,6 +1,9 @@
 //! Dead letters as an operator meets them: listed, shown, replayed and dropped, also after the leader
 //! died, and the ledgers add up all the while.
 
+use aqueduct::client::{AdminClient, AdminOptions};
+use aqueduct::unstable::types::Name;
+use aqueduct::unstable::wire::admin::DeadLetterFilter;
 use serde_json::{Value, json};
 
 use crate::support::{Cluster, both, cluster, json_lines, seqs};
@@ -35,6 +38,18 @@ async fn given_up() -> Cluster {
         })
         .await;
     cluster
+}
+
+#[tokio::test]
+async fn a_page_of_letters_counts_all_matches_only_if_asked() {
+    let cluster = given_up().await;
+    let admin = AdminClient::new(AdminOptions::new(cluster.local.servers()));
+    let filter = DeadLetterFilter::new(Some(Name::new("billing").unwrap()), None);
+    for (filter, matched) in [(filter.without_count(), 0), (filter, 3)] {
+        let page = admin.find_letters(&Name::default_channel(), &filter, 2, 1).await.unwrap().value;
+        let seqs: Vec<_> = page.list.letters.iter().map(|letter| letter.seq).collect();
+        assert_eq!((page.matched, seqs), (matched, vec![2]));
+    }
 }
 
 #[tokio::test]

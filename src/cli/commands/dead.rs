@@ -110,6 +110,7 @@ async fn list(
 ) -> Result<Answer<DeadLettersFound>, Failure> {
     let page = |left: u64| left.min(limits::DEAD_LETTERS_PER_COMMAND_MAX) as u32;
     let mut answer = find_letters(admin, channel, filter, from, page(limit)).await?;
+    let filter = &filter.without_count();
     loop {
         let letters = &mut answer.value.list.letters;
         let left = limit.saturating_sub(letters.len() as u64);

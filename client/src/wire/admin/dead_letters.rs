@@ -43,12 +43,20 @@ pub struct DeadLetterFilter {
     pub proxy: Option<Name>,
     /// Only those whose reason contains this text. It needs the right `consume`.
     pub reason: Option<String>,
+    /// Whether the caller does without the count of all matches.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skips_count: bool,
 }
 
 impl DeadLetterFilter {
     /// Creates the filter.
     pub fn new(proxy: Option<Name>, reason: Option<String>) -> DeadLetterFilter {
-        DeadLetterFilter { proxy, reason }
+        DeadLetterFilter { proxy, reason, skips_count: false }
+    }
+
+    /// The same filter for a page whose `matched` is not needed. Counting visits all letters.
+    pub fn without_count(&self) -> DeadLetterFilter {
+        DeadLetterFilter { skips_count: true, ..self.clone() }
     }
 
     /// Whether it has no condition.
@@ -61,7 +69,7 @@ impl DeadLetterFilter {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct DeadLettersFound {
-    /// How many match, on all pages.
+    /// How many match, on all pages. It may be 0 if the filter has `skips_count`.
     pub matched: u64,
     #[serde(flatten)]
     pub list: DeadLetterList,

@@ -35,7 +35,7 @@ impl AdminContext {
         self.replica().read(|machine| list(machine, name, |_| true, from, limit, now_us))
     }
 
-    /// Lists the dead letters that match. It reads a copy of the state, because it visits all letters.
+    /// Lists the dead letters that match. It reads a copy of the state, because it may visit all letters.
     /// With rights only on proxies, `principal` gets their letters, and only those count as kept.
     pub(crate) async fn find_letters(
         &self,
@@ -64,7 +64,8 @@ impl AdminContext {
             };
             let is_listed = |letter: &DeadLetter| matches(&filter, letter) && sees(letter);
             let dead = find(machine, &name)?;
-            let all = dead.into_iter().flat_map(|dead| dead.dead_letters_from(0));
+            let counted = dead.filter(|_| !filter.skips_count);
+            let all = counted.into_iter().flat_map(|dead| dead.dead_letters_from(0));
             let matched = all.filter(|(_, letter)| is_listed(letter)).count() as u64;
             let mut page = list(machine, &name, is_listed, from, limit, now_us)?;
             if let Some(dead) = dead.filter(|_| !sees_all) {

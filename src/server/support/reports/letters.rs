@@ -121,9 +121,9 @@ impl Run<'_> {
         if let Some(end) = first_replay.filter(|_| has_room && self.action.includes(Seq::MAX)) {
             self.replay_spent(before, end).await?;
         }
-        let mut now = self.page(1).await?;
+        let mut now = self.count().await?;
         while self.waits_for_spent(before, &now).await {
-            now = self.page(1).await?;
+            now = self.count().await?;
         }
         let earlier = before.matched.saturating_sub(gone);
         self.taken.new_letters = Some(now.matched.saturating_sub(earlier));
@@ -186,8 +186,15 @@ impl Run<'_> {
         waits
     }
 
+    /// The next letters, without the count of all matches.
     async fn page(&self, max: u64) -> Result<DeadLettersFound, AdminError> {
-        Ok(find_letters(self.admin, self.channel, self.filter, self.from, max as u32).await?.value)
+        let filter = self.filter.without_count();
+        Ok(find_letters(self.admin, self.channel, &filter, self.from, max as u32).await?.value)
+    }
+
+    /// The count of all matches, and the ledger.
+    async fn count(&self) -> Result<DeadLettersFound, AdminError> {
+        Ok(find_letters(self.admin, self.channel, self.filter, self.from, 1).await?.value)
     }
 
     /// Returns false if the channel is full.
