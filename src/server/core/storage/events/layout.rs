@@ -18,6 +18,8 @@ use crate::types::{Payload, PayloadKey};
 
 /// A group with more classes than this stays in key order, because its blocks would be small.
 const CLASSES_MAX: usize = 16;
+/// The read-ahead ends before more unwanted bytes than this, which cost more than another read.
+const GAP_BYTES_MAX: u64 = 2 * BLOCK_BYTES_MAX as u64;
 
 /// The events of one group, in the order in which they are written.
 pub type BlockGroup<'a> = Vec<(PayloadKey, &'a Payload)>;
@@ -168,8 +170,9 @@ impl Layout {
     }
 
     /// The range to read for `wanted[0]`, with read-ahead for the other ascending keys. It covers
-    /// whole blocks, at least that of the first key, and otherwise at most `most` bytes. In a group
-    /// sorted by class it spans the group's wanted blocks and those between them.
+    /// whole blocks, at least that of the first key, and otherwise at most `most` bytes. In key
+    /// order it ends before a long stretch of unwanted blocks. In a group sorted by class it spans
+    /// the group's wanted blocks and all between them, because the keys go back and forth there.
     pub fn blocks_of(&self, wanted: &[PayloadKey], most: u64, keys: &Keys) -> Option<Range<u64>> {
         let first = self.block_of(*wanted.first()?, keys)?;
         if !self.places.is_empty() {
@@ -189,8 +192,44 @@ impl Layout {
         let near = self.blocks.partition_point(|block| block.range().end <= first.start + most);
         let (end, last) = (self.blocks.get(near).map(|block| block.first), keys.last());
         let within = |key: &&PayloadKey| end.is_none_or(|end| **key < end) && Some(**key) <= last;
-        let last = wanted.iter().take_while(within).last();
-        let last = last.and_then(|key| self.block_of(*key, keys));
-        Some(first.start..last.map_or(first.end, |last| last.end.max(first.end)))
+        let (mut number, mut range) = (self.number_of(*wanted.first()?, keys)?, first);
+        for key in wanted.iter().take_while(within) {
+            while self.blocks.get(number + 1).is_some_and(|next| next.first <= *key) {
+                number += 1;
+            }
+            let block = self.blocks[number].range();
+            if block.start > range.end + GAP_BYTES_MAX {
+                break;
+            }
+            range.end = block.end;
+        }
+        Some(range)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_read_ahead_ends_before_a_long_stretch_of_unwanted_blocks() {
+        const BLOCK: u64 = BLOCK_BYTES_MAX as u64;
+        let key = |index: u64| PayloadKey { index, position: 0 };
+        let mut builder = LayoutBuilder::default();
+        (0..40).for_each(|number| builder.add(key(number), number * BLOCK, BLOCK));
+        let (blocks, places) = builder.finish();
+        let keys: Keys = (0..40).map(key).collect();
+        let layout = Layout::new(blocks, places, &keys);
+        for (wanted, read) in [
+            (vec![1, 15], 1..2),
+            (vec![1, 2, 5, 9, 10], 1..6),
+            (vec![38, 39, 50], 38..40),
+            (vec![5, 6, 2], 5..7),
+            ((0..40).collect(), 0..16),
+        ] {
+            let wanted: Vec<_> = wanted.into_iter().map(key).collect();
+            let range = layout.blocks_of(&wanted, 16 * BLOCK, &keys);
+            assert_eq!(range, Some(read.start * BLOCK..read.end * BLOCK), "{wanted:?}");
+        }
     }
 }
