@@ -18,6 +18,19 @@ async fn bench(words: &str) -> Result<Value, (Option<i32>, String)> {
 }
 
 #[tokio::test]
+async fn publish_keeps_its_events_by_default_and_says_which() {
+    for (flags, kept) in [
+        ("--channels 1", "all"),
+        ("--channels 3", "all"),
+        ("--proxies 1 --types 2 --pick", "selected"),
+        ("--proxies 0", "none"),
+    ] {
+        let figures = bench(&format!("publish --spawn 1 --count 100 {flags}")).await.unwrap();
+        assert!(figures["kept"] == kept && figures["events"] == 100, "{flags}: {figures}");
+    }
+}
+
+#[tokio::test]
 async fn a_load_runs_under_tls_as_a_user() {
     for kind in ["publish", "consume", "pipeline", "latency"] {
         let words = format!("{kind} --spawn 1 --count 100 --via tls --as-user");

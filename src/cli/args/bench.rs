@@ -9,7 +9,7 @@ use crate::types::Name;
 
 #[derive(Debug, Subcommand)]
 pub enum Bench {
-    /// Measure publish throughput: events per second that a majority has synced
+    /// Measure publish throughput: events per second that a majority has synced, and keeps
     Publish(BenchPublish),
     /// Measure consume throughput: events per second delivered and acknowledged
     Consume(BenchConsume),
@@ -133,7 +133,7 @@ pub enum WorkloadRow {
     Kept,
     /// Publish 1,000,000 events while a durable consumer acknowledges them, and without a consumer.
     Pipeline,
-    /// Publish 1,000,000 events to 1,000 channels in turn, and to one.
+    /// Publish 1,000,000 events to 1,000 channels in turn, and to one, while proxies keep them.
     Channels,
     /// Time steady publishing beside 10,000 proxies while /metrics is read, and while it is not.
     Metrics,
@@ -380,9 +380,11 @@ pub struct BenchSupply {
     /// Number of events in each request, with --via http [default: 1].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub batch: Option<u64>,
-    /// Number of durable proxies to create, with no clients attached.
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=1000))]
-    pub proxies: u64,
+    /// Number of durable proxies to create, with no clients attached. They keep the events until
+    /// the run ends, up to the channel's max_queue_bytes. With 0, `publish` lets the channel drop
+    /// its events [default: 1 for each channel with `publish`, 0 with `pipeline`].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(0..=1000))]
+    pub proxies: Option<u64>,
     /// Number of event types to cycle through; 0 publishes events without a type.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=10_000))]
     pub types: u64,

@@ -13,6 +13,16 @@ use crate::support::output;
 /// CPU steal, in percent, from which the text output mentions it.
 const STEAL_NOTE_PERCENT: f64 = 3.0;
 
+/// Which of the published events the benchmark's proxies kept until the run ended.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kept {
+    All,
+    /// Those that pass a filter, or have a picked type.
+    Selected,
+    None,
+}
+
 /// The result of one benchmark.
 #[derive(Debug, Default, Serialize)]
 pub struct Figures {
@@ -43,6 +53,9 @@ pub struct Figures {
     /// With --filter: the events that passed, summed over the consumers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub passed: Option<u64>,
+    /// Only `publish` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept: Option<Kept>,
     #[serde(flatten)]
     pub backlog: Option<Backlog>,
     #[serde(flatten)]
@@ -115,6 +128,14 @@ impl Figures {
         )];
         if let (Some(p50), Some(p99), Some(max)) = (self.p50_ms, self.p99_ms, self.max_ms) {
             lines.push(format!("latency   p50 {p50:.2} ms   p99 {p99:.2} ms   max {max:.2} ms"));
+        }
+        if let Some(kept) = self.kept {
+            let which = match kept {
+                Kept::All => "all events, until the run ended",
+                Kept::Selected => "only the events that a proxy selects",
+                Kept::None => "none: the run made no proxy, and dropping events is quicker",
+            };
+            lines.push(format!("kept      {which}"));
         }
         if let Some(passed) = self.passed {
             lines.push(format!("filter    {} passed", output::count(passed)));

@@ -75,7 +75,7 @@ async fn proxies(plan: &Plan<'_>) -> Result<Comparison, Failure> {
     for side in plan.turns() {
         let filter = [None, Some("customer = 'c{n}'".into())][side].clone();
         let mut flags = BenchSupply {
-            proxies: CYCLE as u64,
+            proxies: Some(CYCLE as u64),
             types: CYCLE as u64,
             pick: filter.is_none(),
             content: BenchContent { filter, attributes: true, json: false },
@@ -83,7 +83,7 @@ async fn proxies(plan: &Plan<'_>) -> Result<Comparison, Failure> {
         };
         flags.target.channel = Name::new("proxies").map_err(anyhow::Error::from)?;
         admin.create_channel_with(&flags.target.channel, &Default::default()).await?;
-        let (figures, _) = publish::measure(&bench, &flags).await?;
+        let figures = publish::measure(&bench, &flags).await?;
         admin.remove_channel(&flags.target.channel).await?;
         expect("accepted", figures.events, figures.events + figures.errors)?;
         expect("passed", figures.passed.unwrap_or(figures.events), figures.events)?;

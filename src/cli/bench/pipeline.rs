@@ -50,7 +50,8 @@ pub async fn measure(
     let cycle = (&*events, flags.length.count.unwrap_or(u64::MAX));
     let selection = Selection::of(bench, channel, cycle, std::slice::from_ref(&types)).await?;
     let loops = loops::connect(bench, flags, &events).await?;
-    let idle = create_proxies(&admin, channel, &subscriptions(flags, flags.proxies)?).await?;
+    let idle = subscriptions(flags, flags.proxies.unwrap_or(0))?;
+    let idle = create_proxies(&admin, channel, &idle).await?;
     let proxy = create_proxy(&admin, channel, Start::New, types.clone()).await?;
 
     let suppliers = loops.len() as u64;

@@ -7,7 +7,7 @@ use std::time::Instant;
 use futures::future::try_join_all;
 use indicatif::ProgressBar;
 
-use super::figures::Figures;
+use super::figures::{Figures, Kept};
 use super::goal::{Goal, RUN_SECONDS_MAX};
 use super::harness::{BenchCluster, CONSUMER_EXPIRY_MS, event, progress};
 use super::loops::{self, Loop, Outcome, closed_loop};
@@ -24,8 +24,8 @@ use crate::wire::admin::ProxySpec;
 
 /// The domain of typed events.
 const DOMAIN: &str = "bench";
-/// Proxies that are created concurrently.
-const CREATED_AT_ONCE: usize = 16;
+/// Proxies that are created or removed concurrently.
+pub const PROXIES_AT_ONCE: usize = 16;
 
 impl BenchSupply {
     /// Refuses flags that do not go together.
@@ -35,6 +35,21 @@ impl BenchSupply {
                 .hint("add --via http, or use --inflight"));
         }
         self.content.check()
+    }
+
+    /// The number of proxies that `publish` creates on each channel. A filter needs one.
+    pub(super) fn proxy_count(&self) -> u64 {
+        self.proxies.unwrap_or(1).max(self.content.filter.is_some().into())
+    }
+
+    /// Which events those proxies keep.
+    fn kept(&self) -> Kept {
+        match self.proxy_count() {
+            0 => Kept::None,
+            _ if self.content.filter.is_some() => Kept::Selected,
+            count if self.pick && count < self.types => Kept::Selected,
+            _ => Kept::All,
+        }
     }
 
     /// The events to cycle through.
@@ -53,26 +68,16 @@ pub async fn run(common: &Common, flags: &BenchPublish) -> Result<Figures, Failu
     if *channels > 1 {
         return spread::measure(&bench, supply, *channels).await;
     }
-    let (figures, proxies) = measure(&bench, supply).await?;
-    let admin = connect::admin(&bench.common)?;
-    for proxy in &proxies {
-        admin.remove_proxy(&supply.target.channel, proxy).await?;
-    }
-    Ok(figures)
+    measure(&bench, supply).await
 }
 
 /// Measures publishing to an existing channel. If events have attributes, the time runs until the
-/// proxies have settled the events that they do not select. Also returns the proxies, which the
-/// caller removes.
-pub async fn measure(
-    bench: &BenchCluster,
-    flags: &BenchSupply,
-) -> Result<(Figures, Vec<Name>), Failure> {
+/// proxies have settled the events that they do not select. It removes its proxies at the end.
+pub async fn measure(bench: &BenchCluster, flags: &BenchSupply) -> Result<Figures, Failure> {
     let channel = &flags.target.channel;
     let events = flags.events()?;
     let loops = loops::connect(bench, flags, &events).await?;
-    let subscriptions =
-        subscriptions(flags, flags.proxies.max(flags.content.filter.is_some().into()))?;
+    let subscriptions = subscriptions(flags, flags.proxy_count())?;
     let cycle = (&*events, flags.length.count.unwrap_or(u64::MAX));
     let selection = match flags.content.has_attributes() {
         true => Some(Selection::of(bench, channel, cycle, &subscriptions).await?),
@@ -91,17 +96,21 @@ pub async fn measure(
         }
         Ok(())
     };
-    let figures = timed(bench, &flags.length, loops, settle).await?;
-    Ok((Figures { passed: flags.content.filter.as_ref().map(|_| passed), ..figures }, proxies))
+    let figures = timed(bench, flags, loops, settle).await;
+    for some in proxies.chunks(PROXIES_AT_ONCE) {
+        try_join_all(some.iter().map(|proxy| admin.remove_proxy(channel, proxy))).await?;
+    }
+    Ok(Figures { passed: flags.content.filter.as_ref().map(|_| passed), ..figures? })
 }
 
 /// Runs the loops and then `finish`, and measures both.
 pub async fn timed(
     bench: &BenchCluster,
-    length: &BenchLength,
+    flags: &BenchSupply,
     loops: Vec<Loop>,
     finish: impl AsyncFnOnce(&[Outcome]) -> Result<(), Failure>,
 ) -> Result<Figures, Failure> {
+    let length = &flags.length;
     let (bar, meter, started) = (progress(length.count), bench.meter(), Instant::now());
     let outcomes = loops::run(loops, &Goal::new(length, None), &bar).await?;
     finish(&outcomes).await?;
@@ -110,7 +119,7 @@ pub async fn timed(
     let costs = meter.map(|meter| meter.stop());
     let Outcome { latencies, errors } = Outcome::sum(&outcomes)?;
     let figures = Figures::of("publish", latencies.len(), elapsed).latencies(&latencies);
-    Ok(Figures { errors, ..figures.costs(costs) })
+    Ok(Figures { errors, kept: Some(flags.kept()), ..figures.costs(costs) })
 }
 
 /// An event of each type.
@@ -146,7 +155,7 @@ pub async fn create_proxies(
     subscriptions: &[Subscription],
 ) -> Result<Vec<Name>, Failure> {
     let mut names = Vec::new();
-    for some in subscriptions.chunks(CREATED_AT_ONCE) {
+    for some in subscriptions.chunks(PROXIES_AT_ONCE) {
         let each = some.iter().map(|types| create_proxy(admin, channel, Start::New, types.clone()));
         names.extend(try_join_all(each).await?);
     }

@@ -98,7 +98,7 @@ async fn start(
 /// Publishes at full load. Returns events per second.
 async fn publish_rate(plan: &Plan<'_>, bench: &BenchCluster) -> Result<f64, Failure> {
     let count = plan.scaled(PUBLISHED);
-    let (figures, _) = publish::measure(bench, &plan.supply(count)).await?;
+    let figures = publish::measure(bench, &plan.supply(count)).await?;
     expect("accepted", figures.events, count)?;
     Ok(figures.rate)
 }

@@ -13,13 +13,13 @@ use super::figures::{Figures, record};
 use super::goal::Goal;
 use super::harness::{BenchCluster, SHORT_HISTORY};
 use super::loops::{Loop, Outcome};
-use super::publish::{open, timed};
+use super::publish::{PROXIES_AT_ONCE, create_proxy, open, timed};
 use crate::args::BenchSupply;
 use crate::client::Publisher;
 use crate::support::connect;
 use crate::support::exit::Failure;
 use crate::types::limits::{ADMIN_REQUESTS_MAX, LANES_PER_SESSION_MAX};
-use crate::types::{EventBytes, Name};
+use crate::types::{EventBytes, Name, Start, Subscription};
 
 /// Lanes that a connection opens concurrently.
 const OPENED_AT_ONCE: usize = 128;
@@ -27,7 +27,7 @@ const OPENED_AT_ONCE: usize = 128;
 /// Refuses flags that do not go with this number of channels.
 pub fn check(flags: &BenchSupply, channels: u64) -> Result<(), Failure> {
     let for_one_channel = [
-        (flags.proxies > 0, "--proxies"),
+        (flags.proxies.is_some_and(|count| count > 0), "--proxies"),
         (flags.content.filter.is_some(), "--filter"),
         (flags.access.as_user, "--as-user"),
         (flags.access.is_http(), "--via http"),
@@ -53,14 +53,26 @@ pub async fn measure(
 ) -> Result<Figures, Failure> {
     let admin = connect::admin(&bench.common)?;
     let mut names = vec![flags.target.channel.clone()];
+    let mut proxies = Vec::new();
     let measuring = async {
         create_channels(&admin, channels - 1, &mut names).await?;
+        if flags.proxy_count() > 0 {
+            for some in names.chunks(PROXIES_AT_ONCE) {
+                let each = some
+                    .iter()
+                    .map(|name| create_proxy(&admin, name, Start::New, Subscription::default()));
+                proxies.extend(try_join_all(each).await?);
+            }
+        }
         let loops = connect_loops(bench, flags, &names).await?;
-        timed(bench, &flags.length, loops, async |_| Ok(())).await
+        timed(bench, flags, loops, async |_| Ok(())).await
     };
     let figures = measuring.await;
     if bench.cluster.is_none() {
         // The cluster is not ours, and its number of channels is limited.
+        if let Some(proxy) = proxies.first() {
+            admin.remove_proxy(&flags.target.channel, proxy).await?;
+        }
         for some in names[1..].chunks(ADMIN_REQUESTS_MAX) {
             try_join_all(some.iter().map(|name| admin.remove_channel(name))).await?;
         }

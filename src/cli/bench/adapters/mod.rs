@@ -137,7 +137,7 @@ async fn publish_rate(
         batch: is_http.then_some(window as u64),
         ..plan.supply(count)
     };
-    let (figures, _) = publish::measure(bench, &flags).await?;
+    let figures = publish::measure(bench, &flags).await?;
     expect("accepted", figures.events, count)?;
     Ok(figures.rate)
 }

@@ -102,7 +102,7 @@ impl Plan<'_> {
             connections: 4,
             inflight: 512,
             batch: None,
-            proxies: 0,
+            proxies: None,
             types: 0,
             pick: false,
             content: Default::default(),

@@ -1,4 +1,4 @@
-//! `bench workloads`: kept events, the pipeline, many channels and monitoring, as ratios to plain
+//! `bench workloads`: kept events, the pipeline, many channels and monitoring, as ratios to simpler
 //! publishing, with the peak memory of the node that needed most. One row times new proxies, one a fair
 //! backlog on disk, and four compare many items with a tenth as many.
 
@@ -28,10 +28,10 @@ const CHANNELS: u64 = 1000;
 /// The unit in which `/proc` counts processor time. A measurement counts as at least this.
 const TICK: Duration = Duration::from_millis(10);
 
-/// What is compared with plain publishing.
+/// A load whose throughput is compared with that of another.
 #[derive(Clone, Copy)]
 enum Work {
-    Plain,
+    Dropped,
     Kept,
     Pipeline,
     Channels(u64),
@@ -77,13 +77,17 @@ async fn throughput(
     work: Work,
     label: &str,
 ) -> Result<Vec<Comparison>, Failure> {
-    let (count, labels) = (plan.scaled(EVENTS), ["plain", label]);
+    let (baseline, baseline_label) = match work {
+        Work::Channels(_) => (Work::Kept, "kept"),
+        _ => (Work::Dropped, "dropped"),
+    };
+    let (count, labels) = (plan.scaled(EVENTS), [baseline_label, label]);
     let (mut rates, mut peaks) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
     for side in plan.turns() {
         let flags = plan.supply(count);
         let bench = BenchCluster::new(plan.common, &flags.target).await?;
         wait_until_healthy(&bench, plan.nodes as usize).await?;
-        let figures = [Work::Plain, work][side].measure(&bench, flags).await?;
+        let figures = [baseline, work][side].measure(&bench, flags).await?;
         expect("counted", figures.events, count)?;
         expect("in error", figures.errors, 0)?;
         rates[side].push(figures.rate);
@@ -96,10 +100,10 @@ async fn throughput(
 impl Work {
     async fn measure(self, bench: &BenchCluster, flags: BenchSupply) -> Result<Figures, Failure> {
         match self {
-            Work::Plain => Ok(publish::measure(bench, &flags).await?.0),
-            Work::Kept => {
-                Ok(publish::measure(bench, &BenchSupply { proxies: 1, ..flags }).await?.0)
+            Work::Dropped => {
+                publish::measure(bench, &BenchSupply { proxies: Some(0), ..flags }).await
             }
+            Work::Kept => publish::measure(bench, &flags).await,
             Work::Pipeline => pipeline::measure(bench, &flags, None).await,
             Work::Channels(channels) => spread::measure(bench, &flags, channels).await,
         }
