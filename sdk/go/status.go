@@ -116,6 +116,12 @@ func (q *Queue[T]) status(ctx context.Context, job Accepted, results string, wai
 	return answer, q.client.call(ctx, request{method: "GET", path: path, wait: wait, into: answer})
 }
 
+// nextWait is how long a node may hold the next request of a wait.
+// A node that hangs is noticed only when its answer is overdue, so a young wait asks often.
+func nextWait(waited, timeout time.Duration) time.Duration {
+	return max(min(waited, 10*time.Second, timeout/4), time.Second)
+}
+
 // leavesOnlyResults says whether a status is refused for a cause that does not affect the channel of results.
 func (e *Error) leavesOnlyResults() bool {
 	return e.has(403) || e.has(404) && e.Code == "unknown_proxy"
@@ -177,7 +183,8 @@ func (q *Queue[T]) Result(ctx context.Context, job Accepted, into any) error {
 	var lastSeen string
 	event, err := guarded(ctx, q, func() (*Event, error) {
 		// The first answer comes at once, so that even a short wait learns the phase.
-		for wait := time.Duration(0); ; wait = time.Second {
+		began := time.Now()
+		for wait := time.Duration(0); ; wait = nextWait(time.Since(began), q.client.timeout) {
 			answer, e := q.status(ctx, job, q.results, wait)
 			switch {
 			case e.leavesOnlyResults():

@@ -143,3 +143,11 @@ func TestAWorkerStartsBehindAGatewayThatHidesItsRights(t *testing.T) {
 	check(q.Work(r.ctx, echo, untilEmpty))
 	equal(t, resultOf(r, q, job), address("ada"))
 }
+
+func TestTheRequestsOfAWaitGrowLonger(t *testing.T) {
+	for waited, wanted := range map[time.Duration]time.Duration{0: 1, 4: 4, 600: 10} {
+		if got := nextWait(waited*time.Second, time.Minute); got != wanted*time.Second {
+			t.Errorf("after %d s a request waits %v", waited, got)
+		}
+	}
+}

@@ -64,8 +64,9 @@ func (q *Queue[T]) storedResult(ctx context.Context, job Accepted) (*Event, erro
 		return nil, e
 	}
 	var after uint64
+	began := time.Now()
 	for {
-		event, err := q.client.last(ctx, q.results, job.ID, after, time.Second)
+		event, err := q.client.last(ctx, q.results, job.ID, after, nextWait(time.Since(began), q.client.timeout))
 		if err != nil {
 			return nil, err
 		}

@@ -44,9 +44,14 @@ export function poll<T>(nodes: Nodes, send: Send, request: Request, signal?: Abo
   return request.waitMs ? call<T>(nodes, request, { signal, isCallers: true }) : send<T>(request, signal);
 }
 
-/** How long the next `poll` waits. A node that hangs is noticed only when its answer is overdue, so that is brief. */
-export function pollMs(nodes: Nodes, end: number, maxMs: number): number {
-  return Math.ceil(Math.max(Math.min(end - now(), maxMs, nodes.timeoutMs / 4), 0));
+const POLL_MS_FIRST = 1_000;
+const POLL_MS_MAX = 10_000;
+
+/** How long the next `poll` waits. A node that hangs is noticed only when its answer is overdue, so a young wait asks often. */
+export function pollMs(nodes: Pick<Nodes, "timeoutMs">, began: number, end: number): number {
+  const time = now();
+  const grown = Math.min(Math.max(time - began, POLL_MS_FIRST), POLL_MS_MAX);
+  return Math.ceil(Math.max(Math.min(end - time, grown, nodes.timeoutMs / 4), 0));
 }
 
 /** Repeats `attempt` until it has a value. Throws `AqueductError` for a certain refusal, and else `OutcomeUnknown`. */

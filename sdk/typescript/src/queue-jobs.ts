@@ -51,7 +51,6 @@ interface Cancelled {
   next?: number;
 }
 
-const WAIT_MS_MAX = 1_000;
 /** After these refusals the channel of results may still tell: it needs no right on the queue. */
 const ONLY_OF_STATUS = ["not_allowed", "unknown_proxy"];
 
@@ -82,9 +81,10 @@ export class QueueJobs {
   }
 
   async result<T>(job: Handle, results: string, waitMs: number, signal?: AbortSignal): Promise<T> {
+    const began = now();
     const end = endOfWait(waitMs);
     for (;;) {
-      const answer = await this.#askForValues(job, results, pollMs(this.nodes, end, WAIT_MS_MAX), signal);
+      const answer = await this.#askForValues(job, results, pollMs(this.nodes, began, end), signal);
       if (!answer) {
         const options = { waitMs, signal, channel: this.channel, proxy: QUEUE.proxy };
         return await result<T>(this.nodes, this.send, channelPath(results), job, options, end);

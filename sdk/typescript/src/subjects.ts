@@ -48,8 +48,6 @@ interface Page {
   filter_errors?: object;
 }
 
-const WAIT_MS_MAX = 2_000;
-
 function subjectPath(path: string, subject: string): string {
   if (!Number.isInteger(subject)) checkType("a subject", subject ?? null, "string");
   if (["", ".", ".."].includes(subject))
@@ -90,9 +88,10 @@ export async function last<T>(
   checkType("waitMs", totalMs, "number");
   checkType("after", after, "number");
   if (Number.isNaN(totalMs)) throw new RangeError("waitMs must not be NaN");
-  const end = now() + totalMs;
+  const began = now();
+  const end = began + totalMs;
   do {
-    const waitMs = pollMs(nodes, end, WAIT_MS_MAX);
+    const waitMs = pollMs(nodes, began, end);
     const request = {
       method: "GET",
       path: `${subjectPath(path, subject)}?wait_ms=${waitMs}&after=${after}`,

@@ -25,6 +25,9 @@ EVENT_STREAM = "text/event-stream"
 CLOSE_CHECK = 1.0
 STOP_CHECK = 0.1
 MEMORY_PAUSE = 0.01
+# The bounds of the time for which one request waits for a job or a subject.
+WAIT_FIRST = 1.0
+WAIT_MAX = 10.0
 # After so many answers of other nodes, the node of a `Pin` counts as gone.
 MISSES_MAX = 64
 
@@ -55,6 +58,14 @@ def _segment(name: str) -> str:
 @lru_cache(maxsize=256)
 def _quote(name: str) -> str:
     return quote(name, safe="")
+
+
+def next_wait(waited: float, left: float, timeout: float) -> float:
+    """How long the next request of a wait may be held.
+
+    A node that hangs is noticed only when its answer is overdue, so a young wait asks often.
+    """
+    return max(min(max(waited, WAIT_FIRST), WAIT_MAX, left, timeout / 4), 0)
 
 
 def _is_stream(response: Response) -> bool:

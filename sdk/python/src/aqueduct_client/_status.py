@@ -7,11 +7,9 @@ from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 from ._events import Event, read_event, read_time
-from ._session import Request, Session, proxy_route
+from ._session import Request, Session, next_wait, proxy_route
 
 ENDED = ("succeeded", "failed", "cancelled")
-# A node that hangs is noticed only when its answer is overdue, so each request waits briefly.
-WAIT_MAX = 1.0
 
 
 class Status(NamedTuple):
@@ -45,9 +43,11 @@ async def ask(
     path = f"{proxy_route(channel, proxy)}/jobs/status"
     options = {"id": id, "seq": seq, "subject": subject, "results": results}
     query = urlencode({name: value for name, value in options.items() if value is not None})
-    end = time.monotonic() + wait
+    began = time.monotonic()
+    end = began + wait
     while True:
-        left = max(min(end - time.monotonic(), WAIT_MAX, session.nodes.timeout / 4), 0)
+        now = time.monotonic()
+        left = next_wait(now - began, end - now, session.nodes.timeout)
         target = f"{path}?{query}&wait_ms={math.ceil(1000 * left)}"
         request = Request("GET", target, "phase", wait=left)
         # Callers that wait must not take the connections of those that publish their results.

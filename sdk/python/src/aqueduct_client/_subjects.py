@@ -12,10 +12,7 @@ from . import _json
 from ._admin import type_list
 from ._errors import AqueductError, seconds
 from ._events import EVENTS_MAX, Event, read_event
-from ._session import Request, Session, route
-
-# A node that hangs is noticed only when its answer is overdue, so each request waits briefly.
-WAIT_MAX = 2.0
+from ._session import Request, Session, next_wait, route
 
 
 class Cancellation(NamedTuple):
@@ -58,9 +55,11 @@ async def last(
 ) -> Event | None:
     """The subject's last event, as soon as it has one."""
     path = _path(channel, subject)
-    end = time.monotonic() + (0 if wait is None else seconds(wait))
+    began = time.monotonic()
+    end = began + (0 if wait is None else seconds(wait))
     while True:
-        left = max(min(end - time.monotonic(), WAIT_MAX, session.nodes.timeout / 4), 0)
+        now = time.monotonic()
+        left = next_wait(now - began, end - now, session.nodes.timeout)
         query = urlencode({"wait_ms": math.ceil(1000 * left), "after": after or 0})
         request = Request("GET", f"{path}?{query}", "event", wait=left)
         # Callers that wait must not take the connections of those that publish their results.
