@@ -8,9 +8,18 @@ use crate::transport::Net;
 use crate::types::Name;
 use crate::wire::admin::{Answer, JobPhase, JobRef, JobStatus};
 
+impl JobRef {
+    /// Keeps to the job that `status` describes. Once its event is gone, the id alone could mean another job.
+    #[doc(hidden)]
+    pub fn follow(&mut self, status: &JobStatus) {
+        self.id.clone_from(&status.id);
+        self.seq = status.seq.filter(|_| status.phase != JobPhase::Unknown).or(self.seq);
+    }
+}
+
 impl<N: Net> AdminClient<N> {
-    /// Says what state a job is in, after waiting for up to `wait` until it has ended. A wait has its own
-    /// connection, and lasts through failovers.
+    /// Says what state a job is in, after waiting for up to `wait` until it has ended. A wait holds up no
+    /// other request, and lasts through failovers.
     ///
     /// `results` is the channel of the job's result and progress, and the request is refused unless the caller
     /// may read it. Without it, they come from `CHANNEL.results` if the caller may read that.
@@ -35,13 +44,7 @@ impl<N: Net> AdminClient<N> {
             if answer.value.phase.has_ended() || began.elapsed() >= wait {
                 return Ok(answer);
             }
-            // Once its event is gone, the id alone could mean another job.
-            awaited.id = answer.value.id;
-            awaited.seq = answer
-                .value
-                .seq
-                .filter(|_| answer.value.phase != JobPhase::Unknown)
-                .or(awaited.seq);
+            awaited.follow(&answer.value);
             apart.get_or_insert_with(|| self.apart());
         }
     }

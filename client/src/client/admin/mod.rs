@@ -48,7 +48,7 @@ mod system;
 mod users;
 mod watchdog;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -62,9 +62,12 @@ pub use users::IssuedToken;
 use self::call::Link;
 use super::KnownMembers;
 use crate::transport::{Net, TcpNet};
-use crate::types::{ClusterId, Rejection, debug_without_token};
+use crate::types::{ClusterId, Rejection, debug_without_token, limits};
 use crate::wire::PROTOCOL_VERSION;
 use crate::wire::admin::{AcceptedLosses, LossConsent};
+
+/// The waits that share a connection. That leaves room for probes, and for requests that were just cancelled.
+const WAITS_PER_LINK: usize = limits::ADMIN_REQUESTS_MAX / 2;
 
 /// Connection and retry settings of an [`AdminClient`].
 #[derive(Clone)]
@@ -129,6 +132,8 @@ pub struct AdminClient<N: Net = TcpNet> {
     accepted: Option<LossConsent>,
     members: KnownMembers,
     link: Arc<Mutex<Link>>,
+    /// The connections of waits. Each closes with its last wait.
+    wait_links: Arc<Mutex<Vec<Weak<Mutex<Link>>>>>,
 }
 
 impl AdminClient {
@@ -152,13 +157,21 @@ impl<N: Net> AdminClient<N> {
             accepted: Some(LossConsent::Only(AcceptedLosses::new())),
             members,
             link,
+            wait_links: Arc::default(),
         }
     }
 
-    /// A clone with a connection of its own. A connection runs few requests at a time, so waits would hold up all
-    /// others.
+    /// A clone for one wait, whose connection only waits share. A connection runs few requests at a time, so
+    /// waits would hold up all others.
     fn apart(&self) -> AdminClient<N> {
-        let link = Arc::new(Mutex::new(Link::new(self.options.servers.len())));
+        let mut links = self.wait_links.lock();
+        links.retain(|link| link.strong_count() > 0);
+        let with_room = links.iter().find(|link| link.strong_count() < WAITS_PER_LINK);
+        let link = with_room.and_then(Weak::upgrade).unwrap_or_else(|| {
+            let link = Arc::new(Mutex::new(Link::new(self.options.servers.len())));
+            links.push(Arc::downgrade(&link));
+            link
+        });
         AdminClient { link, ..self.clone() }
     }
 
@@ -189,5 +202,20 @@ impl<N: Net> AdminClient<N> {
     #[doc(hidden)]
     pub fn at_most(self, version_max: u16) -> AdminClient<N> {
         AdminClient { version_max, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waits_share_connections_with_each_other_and_not_with_other_requests() {
+        let admin = AdminClient::new(AdminOptions::new(["127.0.0.1:1"]));
+        let waits = Vec::from_iter((0..=2 * WAITS_PER_LINK).map(|_| admin.apart()));
+        assert_eq!((admin.wait_links.lock().len(), Arc::strong_count(&admin.link)), (3, 1));
+        drop(waits);
+        let _last = admin.apart();
+        assert_eq!(admin.wait_links.lock().len(), 1);
     }
 }

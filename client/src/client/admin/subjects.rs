@@ -20,7 +20,7 @@ impl<N: Net> AdminClient<N> {
     }
 
     /// Like [`Self::last_event`], but waits for up to `wait` until the last event has a sequence above
-    /// `after`; with 0 any event will do. A wait has its own connection, and lasts through failovers.
+    /// `after`; with 0 any event will do. A wait holds up no other request, and lasts through failovers.
     pub async fn wait_for_subject(
         &self,
         channel: &Name,
