@@ -126,6 +126,8 @@ pub const NACK_DELAY_MS_MAX: u64 = 604_800_000;
 pub const PULL_WAIT_MS_MAX: u64 = 60_000;
 /// The longest wait of one admin request for a subject. The client repeats the request to wait longer.
 pub const SUBJECT_WAIT_MS_MAX: u64 = 5_000;
+/// Requests that wait for a job or a subject, per node. One more is refused with `overloaded`.
+pub const WAITS_MAX: usize = 65_536;
 /// Waiting pull requests per consumer. One more is refused with `overloaded`.
 pub const PULLS_PER_CONSUMER_MAX: usize = 64;
 /// The private proxy of an unnamed consumer is deleted after its client has been gone for this

@@ -15,6 +15,7 @@ pub mod offline;
 pub mod session;
 pub mod storage;
 pub mod system;
+pub mod waits;
 
 pub(crate) use aqueduct_pure::{clock, leases, pager};
 pub use aqueduct_pure::{dispatch, fairness, filter, intake, machine};

@@ -104,6 +104,7 @@ pub fn run(context: &NodeContext, services: Arc<Services>) -> impl Future<Output
         version_of_all: Box::new(move || replica.read(|machine| machine.level().version())),
         event_bytes_max: services.node.sessions.event_bytes_max,
         room: services.room.clone(),
+        waits: services.admin_context.waits().clone(),
         connections_max: context.http_connections_max(),
         without_token: without_token(config),
         authenticator: Box::new(Tokens {

@@ -8,6 +8,7 @@ mod parameters;
 mod quotas;
 mod script;
 mod subjects;
+mod waits;
 
 use std::time::Instant;
 

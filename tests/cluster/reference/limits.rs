@@ -44,6 +44,7 @@ fn the_page_of_limits_is_current() {
             NACK_DELAY_MS_MAX,
             PULL_WAIT_MS_MAX,
             PULLS_PER_CONSUMER_MAX,
+            WAITS_MAX,
             CREDIT_EVENTS_MAX,
             CREDIT_BYTES_MAX,
             PATTERNS_MAX,

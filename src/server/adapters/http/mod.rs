@@ -12,6 +12,7 @@
 //! | `caller`, `token`, `browser`, `cors`, `peer` | who sends a request, and whether it is admitted |
 //! | `accounts` | the clients that the requests of one user share |
 //! | `extract`, `query`, `prefer`, `body`, `coding`, `limits` | reading requests |
+//! | `wait` | waiting for a job or a subject |
 //! | `error`, `warning` | refusing them, and pointing out likely mistakes |
 //! | `publish`, `pull`, `settle`, `browse`, `stream`, `admin` | the routes |
 //! | `event`, `openapi` | events in answers; the OpenAPI document |
@@ -22,7 +23,7 @@
 //!   channel. So concurrent requests share log entries, and only the first costs the commit that
 //!   opens a lane.
 //! - An administrative request gets an in-process connection of its own, so that the access log has
-//!   its address.
+//!   its address. A request that waits closes it meanwhile.
 //! - A handler checks the caller's right before it reads the body, and the leader checks again.
 //!   Before a follower refuses, it applies the entries that it has, because the right may be new.
 //! - A connection counts against the API's limit only after an authenticated request. Until then it
@@ -51,6 +52,7 @@ mod settle;
 pub(crate) mod sqs;
 mod stream;
 mod token;
+mod wait;
 mod warning;
 
 use std::sync::{Arc, LazyLock};
@@ -76,6 +78,7 @@ pub use self::peer::Peer;
 pub use self::query::shown_path;
 use crate::core::access::{AccessLog, Connections, Principal};
 use crate::core::machine::KeyRecord;
+use crate::core::waits::Waits;
 use crate::support::env::OneAtATime;
 use crate::transport::Network;
 use crate::types::{ClusterId, Code, Rejection, TokenDigest};
@@ -127,6 +130,8 @@ pub struct Options {
     pub event_bytes_max: usize,
     /// The node's memory for requests.
     pub room: Room,
+    /// Wakes the requests that wait for a job or a subject.
+    pub waits: Waits,
     /// Limit on connections that have been authenticated.
     pub connections_max: usize,
     /// Whom the node serves while it has no client token.

@@ -24,6 +24,7 @@ use crate::core::delivery::{self, BestEffort, Cluster, MachinePair};
 use crate::core::intake::SourceId;
 use crate::core::machine::{Calendar, Command, Reply};
 use crate::core::session;
+use crate::core::waits::Waits;
 use crate::support::env::{OneAtATime, Runtime, TokioRuntime, Watch};
 use crate::transport::Network;
 use crate::types::{ClusterId, Code, NodeId, Rejection, Timestamp, TokenDigest, advice};
@@ -97,6 +98,7 @@ struct Inner {
     hosts: Hosts,
     processes: Processes,
     id_indexes: IdIndexes,
+    waits: Waits,
     paused_erasures: PausedErasures,
     long_reads: OneAtATime,
     /// Apart from the long reads, so that no change waits for a report.
@@ -116,6 +118,7 @@ impl AdminContext {
     ) -> AdminContext {
         let leadership = options.replica.leadership();
         let leader_seen_at = parking_lot::Mutex::default();
+        let waits = Waits::new(options.replica.clone());
         let admin = AdminContext(Arc::new(Inner {
             options,
             access,
@@ -132,6 +135,7 @@ impl AdminContext {
             hosts: Default::default(),
             processes: Processes::default(),
             id_indexes: IdIndexes::default(),
+            waits,
             paused_erasures: PausedErasures::default(),
             long_reads: OneAtATime::default(),
             forecasts: OneAtATime::default(),
@@ -282,6 +286,11 @@ impl AdminContext {
 
     pub(super) fn id_indexes(&self) -> &IdIndexes {
         &self.0.id_indexes
+    }
+
+    /// The requests that wait for a job or a subject at this node.
+    pub(crate) fn waits(&self) -> &Waits {
+        &self.0.waits
     }
 
     pub(super) fn paused_erasures(&self) -> &PausedErasures {

@@ -8,10 +8,11 @@ use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use super::scan::Candidates;
 use crate::core::machine::{Cancellation, Channel, Command, Machine, Proxy, Reply, SubjectKey};
+use crate::core::waits::Awaited;
 use crate::types::{ChannelId, Code, Name, Payload, Rejection, Seq, advice, limits};
 use crate::wire::admin::{Answer, EventPage, EventQuery, RetainedEvent, SubjectCancelled};
 
-/// The bounds of the pause between two lookups of an awaited subject. It grows with the time waited.
+/// The bounds of the pause between two lookups of what nothing announces. It grows with the time waited.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// How long a cancellation waits for the leader to skip its events.
@@ -29,7 +30,7 @@ impl AdminContext {
         wait_ms: u64,
     ) -> Result<Answer<EventPage>, Rejection> {
         let wait = Duration::from_millis(wait_ms.min(limits::SUBJECT_WAIT_MS_MAX));
-        self.await_subject(name, subject_key(subject)?, after, wait).await;
+        self.await_subject(name, subject_key(subject)?, after, wait).await?;
         let last = self.replica().last_of_subject(name, subject).await?;
         let (mut page, origin, applied) = self.replica().read(|machine| {
             find_channel(machine, name)
@@ -43,20 +44,18 @@ impl AdminContext {
         Ok(self.answer(Some(applied), page))
     }
 
-    /// Waits until a read would find an event above `after`, or would fail. It polls, because
-    /// notifications would make every log entry pay for every waiting request.
-    async fn await_subject(&self, name: &Name, subject: SubjectKey, after: Seq, wait: Duration) {
-        let began = Instant::now();
-        let is_missing = |machine: &Machine| {
-            let channel = machine.channel_with_last_events(name);
-            channel.is_ok_and(|channel| channel.last_of_subject(subject).unwrap_or(0) <= after)
-        };
-        while began.elapsed() < wait
-            && self.leadership().tenure.is_some()
-            && self.replica().read(is_missing)
-        {
-            tokio::time::sleep(pause_after(began.elapsed())).await;
+    /// Waits until a read would find an event above `after`, or would fail.
+    async fn await_subject(
+        &self,
+        name: &Name,
+        subject: SubjectKey,
+        after: Seq,
+        wait: Duration,
+    ) -> Result<(), Rejection> {
+        if !wait.is_zero() && self.leadership().tenure.is_some() {
+            self.waits().until(name, Awaited::Subject { subject, after }, wait).await?;
         }
+        Ok(())
     }
 
     /// Counts the last values that a channel keeps. Refused unless it has `keep_last`.

@@ -1,7 +1,5 @@
 //! A proxy's jobs: listing them, the state of one, retrying, starting or cancelling them, and giving them up.
 
-use std::time::Duration;
-
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -10,11 +8,13 @@ use utoipa_axum::routes;
 use super::{Reply, ok, warned};
 use crate::adapters::http::extract::{Json, Path, Query};
 use crate::adapters::http::pull::in_range;
+use crate::adapters::http::wait::Wait;
 use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
+use crate::core::waits::Awaited;
 use crate::support::reports::{JobStatusReport, job_status_report};
 use crate::types::{JobPage, JobQuery, JobState, Name, limits};
-use crate::wire::admin::{Answer, JobRef, JobsCancelled, JobsChanged};
+use crate::wire::admin::{Answer, JobPhase, JobRef, JobStatus, JobsCancelled, JobsChanged};
 
 pub fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
@@ -86,12 +86,38 @@ async fn get_job_status(
 ) -> Reply {
     let wait_ms = in_range("wait_ms", query.wait_ms.unwrap_or(0), 0, limits::PULL_WAIT_MS_MAX)?;
     let job = job_ref(query.id, query.seq, query.subject);
-    let (admin, results) = (caller.admin(), query.results.as_ref());
+    let results = query.results.as_ref();
     let answer = tokio::select! {
-        answer = admin.job_status(&channel, &proxy, &job, results, Duration::from_millis(wait_ms)) => answer?,
+        answer = await_job(&caller, (&channel, &proxy), job, results, wait_ms) => answer?,
         reason = caller.ended(), if wait_ms > 0 => return Err(reason.into()),
     };
     ok(&warned(job_status_report(&answer), warnings))
+}
+
+/// The status at the job's end, or after `wait_ms`.
+async fn await_job(
+    caller: &Caller,
+    (channel, proxy): (&Name, &Name),
+    mut job: JobRef,
+    results: Option<&Name>,
+    wait_ms: u64,
+) -> Result<Answer<JobStatus>, ApiError> {
+    let (mut wait, waits) = (Wait::begin(caller, wait_ms), &caller.api().options().waits);
+    loop {
+        let pending = {
+            let there = wait.at_leader();
+            let answer = caller.admin().job_status(channel, proxy, &job, results, there).await?;
+            if answer.value.phase.has_ended() || wait.is_over() {
+                return Ok(answer);
+            }
+            job.follow(&answer.value);
+            answer.value.seq.filter(|_| answer.value.phase != JobPhase::Unknown)
+        };
+        // Otherwise only a question that is open at the job's end can tell how it has ended.
+        let seq = pending.filter(|seq| waits.keeps_meaning(channel, *seq));
+        let end = seq.map(|seq| Awaited::JobEnd { proxy: proxy.clone(), seq });
+        wait.idle(channel, end).await?;
+    }
 }
 
 fn job_ref(id: String, seq: Option<u64>, subject: Option<String>) -> JobRef {

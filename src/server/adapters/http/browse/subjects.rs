@@ -1,7 +1,5 @@
 //! The last event of each subject: reading, awaiting, listing and cancelling it.
 
-use std::time::Duration;
-
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use serde::Deserialize;
@@ -13,10 +11,13 @@ use super::selection::Selection;
 use super::{EventListing, EventView, event_answer, page_answer, page_query};
 use crate::adapters::http::extract::{Json, Path, Query};
 use crate::adapters::http::pull::in_range;
+use crate::adapters::http::wait::Wait;
 use crate::adapters::http::warning::Warnings;
 use crate::adapters::http::{Api, ApiError, Caller};
-use crate::types::{Name, limits};
-use crate::wire::admin::SubjectCancelled;
+use crate::core::machine::SubjectKey;
+use crate::core::waits::Awaited;
+use crate::types::{Name, Seq, limits};
+use crate::wire::admin::{EventPage, SubjectCancelled};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::new().routes(routes!(list_subjects)).routes(routes!(get_subject, cancel_subject))
@@ -68,10 +69,8 @@ async fn get_subject(
     Query(query, warnings): Query<WaitQuery>,
 ) -> Result<Response, ApiError> {
     let wait_ms = in_range("wait_ms", query.wait_ms.unwrap_or(0), 0, limits::PULL_WAIT_MS_MAX)?;
-    let wait = Duration::from_millis(wait_ms);
-    let admin = caller.admin();
     let page = tokio::select! {
-        page = admin.subject_page(&channel, &subject, query.after.unwrap_or(0), wait) => page?,
+        page = await_subject(&caller, &channel, &subject, query.after.unwrap_or(0), wait_ms) => page?,
         reason = caller.ended(), if wait_ms > 0 => return Err(reason.into()),
     };
     event_answer(&caller, page, warnings).await.ok_or_else(|| {
@@ -80,6 +79,25 @@ async fn get_subject(
         ApiError::new(StatusCode::NOT_FOUND, "not_found", message)
             .hint(format!("wait_ms waits for one; GET /v1/channels/{channel}/subjects lists all"))
     })
+}
+
+/// A page with the subject's last event once that is above `after`, or an empty one after `wait_ms`.
+async fn await_subject(
+    caller: &Caller,
+    channel: &Name,
+    subject: &str,
+    after: Seq,
+    wait_ms: u64,
+) -> Result<EventPage, ApiError> {
+    let mut wait = Wait::begin(caller, wait_ms);
+    loop {
+        let page = caller.admin().subject_page(channel, subject, after, wait.at_leader()).await?;
+        if !page.events.is_empty() || wait.is_over() {
+            return Ok(page);
+        }
+        let event = Awaited::Subject { subject: SubjectKey::of(subject), after };
+        wait.idle(channel, Some(event)).await?;
+    }
 }
 
 #[derive(Deserialize, ToSchema)]

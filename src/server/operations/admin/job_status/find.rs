@@ -7,6 +7,7 @@ use aqueduct_client::unstable::results;
 use super::choice::{Candidate, Fate, candidate, choose};
 use super::index::{Matches, Part, dead_letters_of, is_letter_of};
 use crate::core::machine::{Machine, SubjectKey};
+use crate::core::waits::is_unambiguous;
 use crate::operations::admin::context::AdminContext;
 use crate::types::{Code, Event, Name, Rejection, Seq};
 use crate::wire::admin::{JobRef, RetainedEvent};
@@ -106,11 +107,9 @@ impl AdminContext {
             }
             return Ok((job.id.clone(), None));
         }
-        // A restore gives the sequences after its backup to other jobs.
         let is_sure = self.read_proxy(place.channel, place.proxy, |_, channel, _| {
-            let restored = channel.predecessors().first().map(|(last, _)| *last);
             let is_gone = (1..channel.next_seq()).contains(&seq) && !channel.retains(seq);
-            Ok(is_gone && restored.is_none_or(|last| seq <= last))
+            Ok(is_gone && is_unambiguous(channel, seq))
         })?;
         Ok((job.id.clone(), is_sure.then_some(seq)))
     }

@@ -13,11 +13,12 @@ use aqueduct_client::unstable::results;
 use self::choice::Fate;
 pub(super) use self::find::Place;
 use self::find::{Found, Stored};
-pub(super) use self::index::{ENTRIES_MAX, IdIndexes};
+pub(super) use self::index::{ENTRIES_MAX, HISTORY_MAX, IdIndexes, MATCHES_MAX, Part};
 use super::context::AdminContext;
 use super::rejections::no_longer_leader;
 use super::subjects::pause_after;
 use crate::core::access::{Need, Principal};
+use crate::core::waits::Awaited;
 use crate::types::{JobState, Name, Rejection, Seq, Start, Timestamp, limits};
 use crate::wire::admin::{JobPhase, JobRef, JobStatus};
 
@@ -50,9 +51,13 @@ impl AdminContext {
             if let Some(seq) = pending
                 && began.elapsed() < wait
             {
-                // It polls, because notifications would make every log entry pay for every waiting request.
                 while began.elapsed() < wait && self.is_pending(place, seq)? {
-                    tokio::time::sleep(pause_after(began.elapsed())).await;
+                    let end = Awaited::JobEnd { proxy: proxy.clone(), seq };
+                    let left = wait.saturating_sub(began.elapsed());
+                    if !self.waits().until(channel, end, left).await? {
+                        // Nothing announces the end of a best-effort job.
+                        tokio::time::sleep(pause_after(began.elapsed())).await;
+                    }
                 }
             } else if let Some(status) = self.describe_job(principal, place, found).await? {
                 if status.phase.has_ended() || began.elapsed() >= wait {
