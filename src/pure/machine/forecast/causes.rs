@@ -17,6 +17,16 @@ pub(super) enum Subject {
     Quota,
 }
 
+impl Subject {
+    /// The channel that it is, or is in.
+    pub fn channel(&self) -> Option<ChannelId> {
+        match self {
+            Subject::Channel(id) | Subject::Admin(id, _) | Subject::Proxy(id, _) => Some(*id),
+            Subject::Bridge(_) | Subject::User(_) | Subject::Quota => None,
+        }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Causes {
     /// The last step that has changed each subject.
@@ -29,8 +39,8 @@ impl Causes {
     /// Notes a command that is about to run on `machine`.
     pub fn note(&mut self, machine: &Machine, command: &Command, step: usize) {
         for subject in subjects(machine, command) {
-            if let Subject::Channel(id) | Subject::Admin(id, _) | Subject::Proxy(id, _) = &subject {
-                *self.counts.entry(*id).or_default() += 1;
+            if let Some(id) = subject.channel() {
+                *self.counts.entry(id).or_default() += 1;
             }
             self.last.insert(subject, step);
         }
@@ -58,7 +68,7 @@ impl Causes {
     }
 }
 
-fn subjects(machine: &Machine, command: &Command) -> Vec<Subject> {
+pub(super) fn subjects(machine: &Machine, command: &Command) -> Vec<Subject> {
     let of_proxy = |id: &ProxyId| {
         machine.proxy(*id).map(|proxy| Subject::Proxy(proxy.channel(), proxy.name().clone()))
     };

@@ -9,9 +9,11 @@
 //! | `routes` | imports, and what depends on the rights of users |
 //! | `protection` | limits and protections, for what `loss_protection` refuses |
 //! | `causes` | nothing: it knows which change to blame |
+//! | `excerpt` | nothing: it knows which channels the copy needs |
 
 mod causes;
 mod channels;
+mod excerpt;
 mod protection;
 mod proxies;
 mod routes;
@@ -65,7 +67,7 @@ pub struct Trial {
 }
 
 impl Trial {
-    /// Begins with copies of the leader's two machines.
+    /// Begins with copies of the leader's two machines, or with their excerpts of the channels concerned.
     pub fn new(mut before: Machine, mut transient: Option<Machine>, now: Timestamp) -> Trial {
         // Otherwise the changes would be blamed for ordinary ageing.
         before.age(now);

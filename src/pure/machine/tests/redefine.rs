@@ -74,6 +74,35 @@ fn a_list_inside_a_list_does_not_decode() {
 }
 
 #[test]
+fn a_trial_copies_only_the_channels_that_quotas_tie_to_the_changed_one() {
+    let mut world = with_backlog();
+    world.apply(Command::BeginProtocol19).unwrap();
+    for channel in ["cousin", "second", "unrelated"] {
+        world.apply(Command::CreateChannel { name: name(channel), qos: Qos::default() }).unwrap();
+    }
+    let copied = |world: &World, command: &Command| {
+        let excerpt = world.machine.excerpt(&world.machine.channels_concerned(command)?);
+        Some(Vec::from_iter(excerpt.channels().map(|channel| channel.name().as_str())).join(" "))
+    };
+    let change = set(QosKey::HISTORY_EVENTS, 5);
+    assert_eq!(copied(&world, &change).as_deref(), Some("c"));
+    world.apply(limit_bytes("near", "c*", 1 << 20)).unwrap();
+    world.apply(limit_bytes("far", "cousin,second", 1 << 20)).unwrap();
+    assert_eq!(copied(&world, &change).as_deref(), Some("c cousin second"));
+    assert_eq!(copied(&world, &limit_bytes("near", "c*", 1)), None);
+
+    let existing = Command::CreateProxy {
+        channel: CHANNEL,
+        name: world.machine.proxy(PROXY).unwrap().name().clone(),
+        start: Start::All,
+        admin: None,
+        qos: Qos::default(),
+        types: Subscription::default(),
+    };
+    assert_eq!(copied(&world, &existing).as_deref(), Some("c"));
+}
+
+#[test]
 fn loss_protection_refuses_losses_and_is_turned_off_only_by_itself() {
     let mut world = with_backlog();
     world.apply(set(QosKey::LOSS_PROTECTION, 1)).unwrap();

@@ -306,6 +306,27 @@ fn a_change_loses_what_its_forecast_says() {
 }
 
 #[test]
+fn an_excerpt_gives_the_forecast_of_the_whole_state() {
+    let mut with_losses = 0;
+    for seed in 0..SEEDS / 3 {
+        let mut rng = Rng::with_seed(seed);
+        let mut leader = draw_state(&mut rng);
+        leader.world.apply(Command::BeginProtocol19).unwrap();
+        let name = "unrelated".parse().unwrap();
+        leader.world.apply(Command::CreateChannel { name, qos: Qos::default() }).unwrap();
+        let (machine, command) = (&leader.world.machine, draw_change(&mut rng, &leader));
+        let Some(concerned) = machine.channels_concerned(&command) else { continue };
+        let [whole, excerpt] = [machine.clone(), machine.excerpt(&concerned)].map(|copy| {
+            let mut trial = Trial::new(copy, None, leader.now.plus_millis(seed % 3 * 1000));
+            trial.apply(0, &command).map(|()| trial.finish())
+        });
+        assert_eq!(format!("{excerpt:?}"), format!("{whole:?}"), "seed {seed}: {command:?}");
+        with_losses += u64::from(whole.is_ok_and(|effects| !effects.forecast.losses.is_empty()));
+    }
+    assert!(with_losses > 0);
+}
+
+#[test]
 fn setting_every_definition_to_what_it_is_forecasts_nothing() {
     for seed in 0..SEEDS / 5 {
         let leader = draw_state(&mut Rng::with_seed(seed));

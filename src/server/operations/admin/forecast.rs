@@ -1,16 +1,18 @@
 //! Forecasts what changes lose or stop, and refuses those that lack consent or that `loss_protection` forbids.
 //! The comparison itself is [`Trial`]; this adds what only the leader knows.
 
+use std::collections::BTreeSet;
+
 use super::context::AdminContext;
-use super::drafts::{Draft, finished};
+use super::drafts::Draft;
 use super::qos::find_channel;
 use super::rejections::find_proxy;
 use super::scan::Criteria;
 use crate::core::access::{Kind, Need, Principal};
 use crate::core::delivery::NewFilter;
-use crate::core::machine::{Command, Effects, Machine, Trial};
+use crate::core::machine::{Channel, Command, Effects, Machine, Trial};
 use crate::support::actions::check_consent;
-use crate::types::{ExpectedLoss, Forecast, LossKind, Name, Rejection, Right, Start};
+use crate::types::{ChannelId, ExpectedLoss, Forecast, LossKind, Name, Rejection, Right, Start};
 use crate::wire::admin::{AcceptedLosses, AdminServiceRequest as Request, LossConsent};
 
 /// The hint for a request that could not say whether it accepts losses.
@@ -20,7 +22,9 @@ const CANNOT_CONSENT: &str = "a client or node of release 0.6.0 cannot pass cons
 
 /// One item of a forecast.
 pub(super) enum Step {
-    Change(Draft),
+    /// A change whose names an earlier step may create.
+    Draft(Draft),
+    Change(Box<Command>),
     /// A reader that begins at this position.
     Read(Name, Start),
     /// A purge of a proxy, by its channel and name, and whether it has a filter.
@@ -128,7 +132,7 @@ impl AdminContext {
                 continue;
             }
             match self.draft(caller, request) {
-                Ok(draft) => steps.extend(draft.map(|draft| (index, Step::Change(draft)))),
+                Ok(draft) => steps.extend(draft.map(|draft| (index, Step::Draft(draft)))),
                 Err(rejection) => return Err((index, rejection)),
             }
         }
@@ -136,14 +140,25 @@ impl AdminContext {
     }
 
     /// Tries the steps, each after its index, on a copy of the state. Also returns the filters that they set.
-    async fn try_steps(&self, steps: Vec<(usize, Step)>) -> (Effects, Vec<(usize, NewFilter)>) {
+    async fn try_steps(&self, mut steps: Vec<(usize, Step)>) -> (Effects, Vec<(usize, NewFilter)>) {
         if steps.is_empty() {
             return Default::default();
         }
         let turn = self.forecasts().turn().await;
         let now = self.replica().now();
-        let (replicated, transient) =
-            self.read_state(|state| (state.replicated().clone(), state.transient.cloned()));
+        let copies = self.read_state(|state| {
+            finish_first_draft(state.replicated(), &mut steps)?;
+            let concerned = channels_concerned(state.replicated(), &steps);
+            let copy = |machine: &Machine| match &concerned {
+                Some(channels) => machine.excerpt(channels),
+                None => machine.clone(),
+            };
+            Ok::<_, (usize, Rejection)>((copy(state.replicated()), state.transient.map(copy)))
+        });
+        let (replicated, transient) = match copies {
+            Ok(copies) => copies,
+            Err((index, rejection)) => return (refused(index, rejection), Vec::new()),
+        };
         let compare = move || {
             let mut trial = Trial::new(replicated, transient, now);
             let mut filters = Vec::new();
@@ -196,10 +211,12 @@ impl AdminContext {
 
     /// Refuses a command that would lose events of a channel with `loss_protection`.
     pub(super) async fn check_loss_protection(&self, command: &Command) -> Result<(), Rejection> {
-        if !command.may_lose_events() || !self.replica().read(Machine::has_loss_protection) {
+        if !command.may_lose_events()
+            || !self.replica().read(|machine| machine.concerns_loss_protection(command))
+        {
             return Ok(());
         }
-        let (effects, _) = self.try_steps(vec![(0, Step::Change(finished(command.clone())))]).await;
+        let (effects, _) = self.try_steps(vec![(0, Step::Change(Box::new(command.clone())))]).await;
         effects.forecast.refusal.map_or(Ok(()), |(_, rejection)| Err(rejection))
     }
 }
@@ -222,10 +239,42 @@ fn hide_other_channels(caller: &Principal, forecast: &mut Forecast) {
     forecast.losses.push(unnamed);
 }
 
+/// Turns a first draft into its command, which no other step can influence.
+fn finish_first_draft(
+    machine: &Machine,
+    steps: &mut Vec<(usize, Step)>,
+) -> Result<(), (usize, Rejection)> {
+    if matches!(steps.first(), Some((_, Step::Draft(_))))
+        && let (index, Step::Draft(draft)) = steps.remove(0)
+    {
+        let command = draft(machine).map_err(|rejection| (index, rejection))?;
+        steps.insert(0, (index, Step::Change(Box::new(command))));
+    }
+    Ok(())
+}
+
+/// The channels that the steps need in their copy of the state. `None` stands for all.
+fn channels_concerned(machine: &Machine, steps: &[(usize, Step)]) -> Option<BTreeSet<ChannelId>> {
+    let mut all = BTreeSet::new();
+    for (_, step) in steps {
+        match step {
+            Step::Draft(_) => return None,
+            Step::Change(command) => all.extend(machine.channels_concerned(command)?),
+            Step::Read(name, _) | Step::Purge(name, ..) => {
+                all.extend(machine.channel_by_name(name).map(Channel::id));
+            }
+        }
+    }
+    Some(all)
+}
+
 fn try_step(trial: &mut Trial, index: usize, step: Step) -> Result<Vec<NewFilter>, Rejection> {
     match step {
-        Step::Change(draft) => {
+        Step::Draft(draft) => {
             let command = draft(trial.machine())?;
+            try_step(trial, index, Step::Change(Box::new(command)))
+        }
+        Step::Change(command) => {
             trial.machine().check_given_values(&command)?;
             let filters = NewFilter::of(trial.machine(), &command);
             trial.apply(index, &command).map(|()| filters)

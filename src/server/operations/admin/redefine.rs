@@ -1,7 +1,6 @@
 //! Makes several changes of definitions in one step.
 
 use super::context::AdminContext;
-use super::drafts::finished;
 use super::forecast::Step;
 use crate::core::access::Principal;
 use crate::core::cron;
@@ -48,7 +47,7 @@ impl AdminContext {
             }
         }
         let steps =
-            commands.iter().map(|(step, command)| (*step, Step::Change(finished(command.clone()))));
+            commands.iter().map(|(step, command)| (*step, Step::Change(Box::new(command.clone()))));
         answer.forecast = self.forecast_of_steps(caller, steps.collect()).await;
         check(&answer.forecast, accepted.as_ref())?;
         if let Some(command) = joined(commands.into_iter().map(|(_, command)| command).collect())? {
