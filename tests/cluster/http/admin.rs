@@ -5,6 +5,7 @@ mod generated;
 mod jobs;
 mod overview;
 mod parameters;
+mod proxies;
 mod quotas;
 mod script;
 mod subjects;

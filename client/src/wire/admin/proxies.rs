@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Name, ProxyActivity, Seq};
+use super::{ProxyReport, WebhookReport};
+use crate::types::{Name, ProxyActivity, Seq, Subscription};
 
 /// A proxy's pending events by state. The three numbers add up to `pending`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +21,7 @@ pub struct ProxyBacklog {
 }
 
 /// The result of `backlogs`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BacklogList {
     /// The backlogs by the name of their proxy.
@@ -31,6 +32,24 @@ pub struct BacklogList {
     /// Absent in the answer of release 0.6.0.
     #[serde(default)]
     pub queue: Option<QueueResults>,
+    /// The proxy that the request has named, if any. Absent in the answer of release 0.6.0.
+    #[serde(default)]
+    pub named: Option<Box<NamedProxy>>,
+}
+
+/// What the reports of a whole channel say about one of its proxies.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct NamedProxy {
+    /// Its ledger and settings.
+    pub report: ProxyReport,
+    /// Whether the channel's events are only in the leader's memory.
+    pub best_effort: bool,
+    /// Whether its consumer admin is suspended.
+    pub admin_suspended: bool,
+    /// The event types that its consumer admin lets through.
+    pub admin_types: Subscription,
+    /// Its webhook, if it has one.
+    pub webhook: Option<WebhookReport>,
 }
 
 /// Whether the workers of a channel have results to store.

@@ -59,6 +59,10 @@ impl<'a> Visibility<'a> {
             Response::Webhooks(Ok(answer)) => {
                 answer.value.webhooks.iter_mut().for_each(|webhook| self.reduce_webhook(webhook));
             }
+            Response::Backlogs(Ok(answer)) => {
+                let webhooks = answer.value.named.iter_mut().flat_map(|named| &mut named.webhook);
+                webhooks.for_each(|webhook| self.reduce_webhook(webhook));
+            }
             Response::RemoveWebhook(Ok(answer)) => self.reduce_webhook(&mut answer.value),
             Response::Explain(Ok(answer)) => {
                 let webhooks = answer.value.proxies.iter_mut().flat_map(|p| &mut p.details.webhook);

@@ -8,11 +8,11 @@ use super::rejections::{find_proxy, no_longer_leader};
 use super::report::{PAGE_ITEMS, last_seq};
 use crate::core::access::{Need, Principal};
 use crate::core::machine::{Machine, Proxy};
-use crate::types::{Name, ProxyId, Rejection};
-use crate::wire::admin::{BacklogList, ProxiesFound, ProxySearch, QueueResults};
+use crate::types::{Name, ProxyId, Rejection, Side};
+use crate::wire::admin::{BacklogList, NamedProxy, ProxiesFound, ProxySearch, QueueResults};
 
 impl AdminContext {
-    /// Counts the pending events of a channel's proxies by state, or those of `only`.
+    /// Counts the pending events of a channel's proxies by state, or those of `only`, which it also reports.
     pub(crate) async fn backlogs(
         &self,
         name: &Name,
@@ -29,11 +29,30 @@ impl AdminContext {
         let activities = self.delivery().activities(&ids).await.ok_or_else(no_longer_leader)?;
         let mut list = BacklogList::default();
         list.queue = self.replica().read(|machine| queue_results(machine, name));
+        if let Some(only) = only {
+            list.named = Some(Box::new(self.named_proxy(name, only).await?));
+        }
         for (name, id) in names.into_iter().zip(ids) {
             list.backlogs.extend(backlogs.get(&id).map(|backlog| (name.clone(), *backlog)));
             list.activities.extend(activities.get(&id).map(|activity| (name, *activity)));
         }
         Ok(list)
+    }
+
+    async fn named_proxy(&self, channel: &Name, name: &Name) -> Result<NamedProxy, Rejection> {
+        let report = self.proxy_report(channel, name).await?;
+        let webhook = self.webhook_reports(channel, Some(name)).await?.remove(name);
+        self.replica().read(|machine| {
+            let channel = find_channel(machine, channel)?;
+            let admin = channel.admins().get(Side::Consumer, &report.admin).unwrap_or_default();
+            Ok(NamedProxy {
+                report,
+                best_effort: channel.admission().best_effort,
+                admin_suspended: admin.suspended,
+                admin_types: admin.types.without_filter(),
+                webhook,
+            })
+        })
     }
 
     /// Lists one page of the proxies that match, in the channels that `principal` may see.

@@ -122,10 +122,12 @@ impl AdminContext {
     ) -> Result<BTreeMap<Name, WebhookReport>, Rejection> {
         let now = self.replica().now();
         let mut reports: BTreeMap<ProxyId, WebhookReport> = self.replica().read(|machine| {
-            let id = find_channel(machine, channel)?.id();
-            let asked = machine.webhooks().filter(|(proxy, _)| {
-                proxy.channel() == id && only.is_none_or(|name| name == proxy.name())
-            });
+            let found = find_channel(machine, channel)?;
+            let ids: Vec<ProxyId> = match only {
+                Some(name) => Vec::from_iter(found.proxy(name)),
+                None => found.proxies().map(|(_, id)| id).collect(),
+            };
+            let asked = ids.into_iter().filter_map(|id| machine.proxy(id).zip(machine.webhook(id)));
             let reports = asked.map(|(proxy, webhook)| {
                 let mut report = WebhookReport::new(channel.clone(), proxy.name().clone(), webhook);
                 if let Some(status) = self.webhook_handle().status(proxy.first_id()) {
