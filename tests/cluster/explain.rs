@@ -1,9 +1,14 @@
 //! `explain` names each outcome of an event and each reason to wait, under any leader.
 
+use std::time::Instant;
+
+use aqueduct::client::{AdminClient, AdminOptions};
+use aqueduct::unstable::types::Name;
+use aqueduct::unstable::wire::admin::EventQuery;
 use serde_json::{Value, json};
 
 use crate::filters::steps::{fails, ledger, run, until, words};
-use crate::support::{Cluster, both, cluster};
+use crate::support::{Cluster, SOON, both, cluster};
 
 /// A proxy, the sequence to ask about (or none), and the expected state and cause.
 type Case = (&'static str, &'static str, &'static str, &'static str);
@@ -182,4 +187,38 @@ async fn each_reason_to_wait_is_explained_after_a_failover_too() {
     check_waits(&cluster).await;
     run(&cluster, "proxy resume default paused").await;
     explained(&cluster, ("paused", "1", "waiting", "no_consumer")).await;
+}
+
+#[tokio::test]
+async fn an_id_among_many_events_is_found_in_one_page() {
+    let cluster = cluster(1, &[]).await;
+    run(&cluster, "proxy create default workers").await;
+    let event = |n: u64| {
+        let id = if n % 4000 == 7 { "again".into() } else { format!("e{n}") };
+        json!({"specversion": "1.0", "source": format!("/{n}"), "type": "order", "id": id})
+            .to_string()
+    };
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, Vec::from_iter((1..=9000).map(event)).join("\n")).unwrap();
+    run(&cluster, &format!("pub default --cloud-event --file \"{}\"", file.path().display())).await;
+
+    let mut query = EventQuery::default();
+    query.filter = Some("id = 'again'".into());
+    let admin = AdminClient::new(AdminOptions::new(cluster.local.servers()));
+    // On a busy machine, the index may need several requests to read all events.
+    let deadline = Instant::now() + SOON;
+    let page = loop {
+        let page = admin.events(&Name::default_channel(), &query).await.unwrap().value;
+        if query.after(&page).is_none() {
+            break page;
+        }
+        assert!(Instant::now() < deadline, "a page ends at {}", page.next);
+    };
+    assert_eq!(Vec::from_iter(page.events.iter().map(|event| event.seq)), [7, 4007, 8007]);
+
+    let answer = run(&cluster, "explain default --id again").await.remove(0);
+    let summary = answer["summary"].as_str().unwrap();
+    assert!(summary.ends_with("Later events with this id: 4007, 8007."), "{summary}");
+    let output = cluster.run(&words("explain default --id never")).await;
+    assert!(both(&output).contains("retains no event with the id"), "{}", both(&output));
 }

@@ -20,7 +20,7 @@ pub use self::job_status::{JobStatusReport, job_status_report};
 pub use self::letters::{LetterAction, LettersTaken};
 pub use self::remainders::{last_host_warning, member_proxies_warning};
 pub use self::replays::replay_warnings;
-pub(crate) use self::search::id_filter;
+pub(crate) use self::search::{id_filter, id_of_filter};
 pub use self::search::{explain_by_id, find_letters};
 pub use self::until::Until;
 use crate::client::AdminClient;

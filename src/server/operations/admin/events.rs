@@ -1,6 +1,7 @@
 //! Admin operations that read retained events without consuming them.
 
 use super::context::AdminContext;
+use super::id_search::IdSearch;
 use super::qos::find_channel;
 use super::rejections::{find_proxy, unreadable_event};
 use super::scan::{Candidates, Criteria};
@@ -19,11 +20,12 @@ impl AdminContext {
         name: &Name,
         query: &EventQuery,
     ) -> Result<EventPage, Rejection> {
+        let by_id = self.id_search(name, query).await;
         for _ in 0..LOADS_MAX {
             if let Start::Time(_) = query.from {
                 self.load_start(name, query.from).await?;
             }
-            if let Some(page) = self.events_in_memory(name, query).await? {
+            if let Some(page) = self.events_in_memory(name, query, by_id.as_ref()).await? {
                 return Ok(page);
             }
         }
@@ -35,6 +37,7 @@ impl AdminContext {
         &self,
         name: &Name,
         query: &EventQuery,
+        by_id: Option<&IdSearch>,
     ) -> Result<Option<EventPage>, Rejection> {
         let mut criteria = criteria(query)?;
         let found = self.read_state(|machines| {
@@ -55,7 +58,14 @@ impl AdminContext {
                 Start::Seq(seq) => seq,
                 _ => range.start,
             };
-            let candidates = Candidates::new(machine, channel, self.origin(channel), proxy, range);
+            let origin = self.origin(channel);
+            let candidates = match by_id {
+                Some(search) => {
+                    let after = |from| search.next_candidate(machine, channel, from);
+                    Candidates::among(machine, channel, origin, &after, range)
+                }
+                None => Candidates::new(machine, channel, origin, proxy, range),
+            };
             if proxy.is_none() {
                 page.lost = channel.lost().within(candidates.passed_from(first));
             }

@@ -48,6 +48,7 @@ mod founders;
 mod handler;
 mod hold;
 mod hosts;
+mod id_search;
 mod identities;
 mod imports;
 mod job_status;

@@ -69,6 +69,12 @@ pub(crate) fn id_filter(id: &str) -> String {
     format!("id = {quote}{}{quote}", id.replace(quote, &quote.repeat(2)))
 }
 
+/// The id that [`id_filter`] has made this filter of, unless it has a backslash.
+pub(crate) fn id_of_filter(filter: &str) -> Option<String> {
+    let id = filter.strip_prefix("id = '")?.strip_suffix('\'')?.replace("''", "'");
+    (!id.contains('\\') && id_filter(&id) == filter).then_some(id)
+}
+
 /// The sequences of the events with this id, each with its original one if it is a dead letter.
 async fn with_id(
     admin: &AdminClient<Network>,
@@ -94,4 +100,19 @@ async fn with_id(
         }
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_filter_of_one_id_gives_that_id() {
+        for id in ["A-17", "it's", "a' OR id = 'b"] {
+            assert_eq!(id_of_filter(&id_filter(id)).as_deref(), Some(id));
+        }
+        for filter in ["id = 'a' OR id = 'b'", r"id = 'a\'b'", "subject = 'a'", "id = '"] {
+            assert_eq!(id_of_filter(filter), None, "{filter}");
+        }
+    }
 }

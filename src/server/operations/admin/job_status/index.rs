@@ -18,7 +18,7 @@ use crate::wire::admin::RetainedEvent;
 /// The entries of all indexes, at 16 bytes each. Each question reads the events that are beyond it.
 pub(in crate::operations::admin) const ENTRIES_MAX: usize = 1_000_000;
 /// A settled job is found by its id while it is among so many of the channel's newest events.
-const HISTORY_MAX: u64 = 250_000;
+pub(in crate::operations::admin) const HISTORY_MAX: u64 = 250_000;
 /// An index goes when nobody has asked it for this long.
 const UNUSED_MAX: Duration = Duration::from_secs(600);
 /// An index drops the events that are gone whenever it has grown by half, and by at least so many.
@@ -27,13 +27,13 @@ const GROWTH_MIN: usize = 1024;
 /// How often an index drops them while there is no room, and reads damaged events again.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
 /// The most events with one id that a question gets, of the pending ones and of the others.
-const MATCHES_MAX: usize = limits::JOBS_PER_REQUEST_MAX as usize;
+pub(in crate::operations::admin) const MATCHES_MAX: usize = limits::JOBS_PER_REQUEST_MAX as usize;
 /// The most entries that are checked at a time under the machine's lock.
 const CHECKED_AT_ONCE: usize = 4096;
 
 /// The events of a proxy that an index has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Part {
+pub(in crate::operations::admin) enum Part {
     /// Those that are pending, and the newest of the history.
     Events,
     DeadLetters,
@@ -72,7 +72,7 @@ struct Index {
 
 /// The events with one id.
 #[derive(Default)]
-pub(super) struct Matches {
+pub(in crate::operations::admin) struct Matches {
     /// The pending ones and the newest, ascending. Those of dead letters are sequences of the dead-letter channel.
     pub seqs: Vec<Seq>,
     /// The first sequence that the search has not passed.
@@ -184,7 +184,7 @@ pub(super) fn dead_letters_of<'a>(machine: &'a Machine, channel: &Channel) -> Op
 
 impl AdminContext {
     /// Finds the events with this id. If the request is dropped, the index keeps what it has read.
-    pub(super) async fn with_id(
+    pub(in crate::operations::admin) async fn with_id(
         &self,
         (channel, proxy): (&Name, &Name),
         part: Part,
