@@ -9,17 +9,21 @@
 //!   pages, and more readers than there can be loaded pages. All share an eighth of the budget.
 //! - A *survey* shows the records to the leader's proxies, and writes nothing to the log.
 //!
+//! Within the budget, a check counts only the channels that have changed or have pages (`census`).
+//!
 //! All of this is the leader's policy. The machine checks each command, and the dispatcher waits for any
 //! record that it lacks, so a poor choice costs time and never an event.
 
+mod census;
 mod fetching;
 mod needs;
 mod sealing;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use self::census::Census;
 use self::fetching::{Want, Wants};
 use self::sealing::Fronts;
 use crate::dispatch::{Dispatcher, Readers, Shares};
@@ -124,6 +128,7 @@ pub struct Pager {
     loaded: BTreeMap<PagePlace, (Timestamp, Timestamp)>,
     /// The pages whose records could not be fetched, and when each is tried again.
     failed: BTreeMap<PagePlace, Timestamp>,
+    census: Census,
     readers: Readers,
     fronts: Fronts,
     /// The events whose records were not in memory when the tenure began. No earlier leader has them in flight.
@@ -146,6 +151,11 @@ impl Pager {
     pub fn new(now: Timestamp) -> Pager {
         let seal_from = now.plus_millis(limits::CLAIM_WAIT_MS);
         Pager { check_due: now, seal_from, is_active: true, ..Pager::default() }
+    }
+
+    /// Notes that the state of these channels has changed.
+    pub fn changed(&mut self, channels: &BTreeSet<ChannelId>) {
+        channels.iter().for_each(|id| self.census.note_change(*id));
     }
 
     /// When to call [`Pager::plan`] although nothing has happened.
@@ -174,13 +184,13 @@ impl Pager {
         let now = round.now;
         self.sealed_at_start.get_or_insert_with(|| sealed_events(machine));
         if std::mem::take(&mut self.has_news) || self.check_due <= now {
-            let is_large = |channel: &&Channel| {
-                channel.sealed_pages() > 0 || channel.retained().events >= Page::LEN_MIN
-            };
-            let mut large = machine.channels().filter(is_large).map(Channel::id);
-            self.readers = round.dispatcher.readers(&mut large, &|id, seq| {
-                Some(machine.channel(id)?.page_at(seq)?.range.first)
-            });
+            self.census.update(machine);
+            if self.census.has_pages() || self.census.total() > round.budget.records_max {
+                let mut large = self.census.large(machine);
+                self.readers = round.dispatcher.readers(&mut large, &|id, seq| {
+                    Some(machine.channel(id)?.page_at(seq)?.range.first)
+                });
+            }
         }
         for read in round.dispatcher.take_page_reads() {
             self.note(&round, read);
@@ -189,13 +199,13 @@ impl Pager {
         if self.check_due <= now {
             self.check_due = now.plus_millis(CHECK_MS);
             self.find_loaded(machine, now);
-            self.is_active = machine.pages().next().is_some();
+            self.is_active = self.census.has_pages();
             if self.is_active && self.search_due <= now {
                 self.search_due = now.plus_millis(SEARCH_MS);
-                for place in needs::pages_to_load(machine, round.log_time) {
+                for place in needs::pages_to_load(machine, &self.census, round.log_time) {
                     self.wanted.of(place).load = true;
                 }
-                for place in needs::pages_to_expire(&mut round) {
+                for place in needs::pages_to_expire(&mut round, &self.census) {
                     self.wanted.of(place).survey = true;
                 }
             }
@@ -216,6 +226,7 @@ impl Pager {
         now: Timestamp,
     ) {
         self.has_news = true;
+        self.census.note_change(place.0);
         if let Some((_, sealed)) = sealed_at(machine, place) {
             let range = sealed.page.range;
             match end {

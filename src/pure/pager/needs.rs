@@ -1,5 +1,6 @@
 //! The pages whose records are needed for another reason than a reader.
 
+use super::census::Census;
 use super::{PagePlace, Round};
 use crate::machine::{Channel, Machine, Proxy, SealedPage};
 use crate::types::{Discard, SeqRange, Timestamp};
@@ -8,13 +9,13 @@ use crate::types::{Discard, SeqRange, Timestamp};
 const EXPIRED_MAX: usize = 16;
 
 /// The sealed pages that trimming, a move task, a spent job or a limit needs in memory.
-pub(super) fn pages_to_load(machine: &Machine, now: Timestamp) -> Vec<PagePlace> {
+pub(super) fn pages_to_load(machine: &Machine, census: &Census, now: Timestamp) -> Vec<PagePlace> {
     let first_of = |(id, seq)| Some((id, machine.channel(id)?.sealed_at(seq)?.page.range.first));
     let awaited = machine.pages_to_move().chain(machine.pages_of_spent_jobs());
     let mut places: Vec<PagePlace> = awaited.filter_map(first_of).collect();
     // These may come up again and again, so a search takes the one that has lost the most events.
     let mut incomplete = None;
-    for channel in machine.channels() {
+    for channel in census.paged(machine) {
         places.extend(machine.page_to_trim(channel, now).map(|first| (channel.id(), first)));
         for sealed in channel.sealed_from(0) {
             let gone = sealed.gone(channel.history_start());
@@ -44,9 +45,9 @@ fn may_refuse_wrongly(machine: &Machine, channel: &Channel, sealed: &SealedPage)
 }
 
 /// The pages that may have expired events, beginning with the one that has waited longest.
-pub(super) fn pages_to_expire(round: &mut Round) -> Vec<PagePlace> {
+pub(super) fn pages_to_expire(round: &mut Round, census: &Census) -> Vec<PagePlace> {
     let mut due = Vec::new();
-    for channel in round.machines.replicated().channels().filter(|of| of.sealed_pages() > 0) {
+    for channel in census.paged(round.machines.replicated()).filter(|of| of.sealed_pages() > 0) {
         let id = channel.id();
         let pages = round.dispatcher.pages_to_expire(round.machines, id, round.log_time);
         due.extend(pages.into_iter().map(|(since, first)| (since, (id, first))));

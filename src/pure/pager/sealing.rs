@@ -54,7 +54,7 @@ impl Pager {
     /// Follows the loaded pages, which others load too, and which end when they lose an event.
     pub(super) fn find_loaded(&mut self, machine: &Machine, now: Timestamp) {
         let known = std::mem::take(&mut self.loaded);
-        for channel in machine.channels() {
+        for channel in self.census.paged(machine) {
             for page in channel.loaded_from(0) {
                 let place = (channel.id(), page.range.first);
                 if channel.can_seal_again(page.range)
@@ -91,18 +91,12 @@ impl Pager {
         let machine = round.machines.replicated();
         let records_max = round.budget.records_max;
         self.fronts.sample(machine, round.now);
-        if machine.channels().map(Channel::records_in_memory).sum::<u64>() <= records_max {
+        if self.census.total() <= records_max {
             return;
         }
-        let outside_pages = |channel: &Channel| {
-            let loaded = channel.loaded_from(0).map(|page| page.events);
-            channel.records_in_memory().saturating_sub(loaded.sum())
-        };
-        let channels = machine.channels().filter(|channel| channel.can_seal());
-        let mut channels: Vec<_> =
-            channels.map(|channel| (outside_pages(channel), channel)).collect();
+        let mut channels = self.census.recount(machine);
         channels.sort_by_key(|(records, _)| std::cmp::Reverse(*records));
-        let records = channels.iter().map(|(records, _)| records).sum::<u64>();
+        let records = self.census.total();
         let excess =
             |pager: &Pager| records.saturating_sub(records_max + pager.records_under_way());
         self.is_active |= excess(self) > 0;

@@ -91,6 +91,7 @@ impl Leader {
         let machine = &mut self.world.machine;
         let entry = Batch { tenure: machine.tenure(), stamp: self.now, commands: vec![command] };
         let reply = machine.apply_batch(machine.applied() + 1, &entry).remove(0);
+        self.pager.changed(machine.touched());
         self.dispatcher.channel_touched(CHANNEL);
         reply
     }
@@ -202,6 +203,7 @@ impl Leader {
     fn run_for(&mut self, ms: u64) {
         let end = self.now.plus_millis(ms);
         self.dispatcher.channel_touched(CHANNEL);
+        self.pager.changed(&[CHANNEL].into());
         while self.now < end {
             let view = MachinePair::new(&self.world.machine, None);
             let actions = self.dispatcher.poll(&view, self.now);
@@ -231,6 +233,27 @@ impl Leader {
 fn plain_from(next_seq: Seq) -> Attachment {
     let types = Subscription::default();
     Attachment::Volatile { channel: CHANNEL, next_seq, types, resumes: None }
+}
+
+#[test]
+fn a_check_visits_no_channel_that_is_unchanged_and_has_no_page() {
+    let visits = |others: u64| {
+        let mut world = world_with(&[HOUR]);
+        for number in 0..others {
+            let name = format!("other-{number}").parse().unwrap();
+            world.apply(Command::CreateChannel { name, qos: Default::default() }).unwrap();
+        }
+        let mut leader = Leader::of(world, Budget { records_max: BUDGET });
+        leader.run_for(1_000);
+        let before = leader.pager.census.visits;
+        for _ in 0..8 {
+            publish(&mut leader.world, &[event("", 0)]);
+            leader.run_for(1_000);
+        }
+        assert_eq!(leader.pager.census.total(), channel(&leader.world).records_in_memory());
+        leader.pager.census.visits - before
+    };
+    assert_eq!((visits(10), visits(100)), (8, 8));
 }
 
 #[test]
