@@ -45,15 +45,15 @@ pub(super) struct State {
 
 impl State {
     pub async fn of(services: &Services) -> State {
-        let subscriber_errors = services.node.sessions.delivery.subscriber_filter_errors().await;
+        let delivery = &services.node.sessions.delivery;
+        let subscriber_errors = delivery.subscriber_filter_errors(None).await;
         let admin = &services.admin_context;
         let leads = admin.leadership().tenure.is_some();
         let copy = admin.read_state(StateCopy::of);
         let backlogs = match leads {
-            true => services.node.sessions.delivery.backlogs(&behind(&copy.machines())).await,
+            true => delivery.backlogs(&behind(&copy.machines())).await,
             false => None,
         };
-        let delivery = &services.node.sessions.delivery;
         let proxies: Vec<_> = copy.machines().replicated().all_proxies().map(Proxy::id).collect();
         let activities = delivery.activities(&proxies).await.unwrap_or_default();
         let subscribers = delivery.stats(Vec::new()).await.subscribers;

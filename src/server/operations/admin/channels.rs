@@ -106,7 +106,10 @@ impl AdminContext {
     }
 
     async fn add_soft_state(&self, channels: &mut [ChannelReport]) {
-        report::add_subscribers(channels, &self.delivery().stats(Vec::new()).await);
+        // Counting them visits all consumers.
+        if channels.iter().any(|channel| self.delivery().has_subscribers(channel.id)) {
+            report::add_subscribers(channels, &self.delivery().stats(Vec::new()).await);
+        }
         let mut page = Vec::new();
         for channel in channels {
             if page.len() + channel.proxies.len() > PAGE_ITEMS {

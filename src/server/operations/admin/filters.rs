@@ -38,7 +38,7 @@ impl AdminContext {
                 machine.proxies(channel.id()).map(|proxy| proxy_filter(machine, proxy)).collect();
             Ok::<_, Rejection>((channel.id(), report))
         })?;
-        let mut errors = self.delivery().subscriber_filter_errors().await;
+        let mut errors = self.delivery().subscriber_filter_errors(Some(id)).await;
         report.subscriber_errors = errors.remove(&id).unwrap_or_default();
         Ok(report)
     }

@@ -24,9 +24,12 @@ impl Driver {
         self.dispatcher.evaluated(state, result, now);
     }
 
-    /// The filter errors of plain subscribers in this tenure, by channel.
-    pub(crate) fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
-        self.dispatcher.subscriber_filter_errors()
+    /// The filter errors of plain subscribers in this tenure, by channel, or those of `only`.
+    pub(crate) fn subscriber_filter_errors(
+        &self,
+        only: Option<ChannelId>,
+    ) -> BTreeMap<ChannelId, FilterErrors> {
+        self.dispatcher.subscriber_filter_errors(only)
     }
 
     pub(super) fn act_on_filter(&mut self, action: FilterAction) {
