@@ -27,7 +27,7 @@ use super::{comparison, memory, process};
 use crate::core::consensus::{Cause, Replica};
 use crate::operations::admin::LocalNode;
 use crate::operations::handover;
-use crate::support::env::{OneAtATime, TokioRuntime, Watch, WatchSender, watch};
+use crate::support::env::{OneAtATime, Runtime, TokioRuntime, Watch, WatchSender, watch};
 use crate::support::metrics::Sample;
 use crate::support::tls::TlsMode;
 use crate::types::unstable::NodeTrouble;
@@ -258,6 +258,9 @@ impl Services {
         self.connection_metrics(sample);
         let stats = self.node.sessions.delivery.stats(Vec::new()).await;
         sample.gauge("consumers", "Consumers attached here.", stats.consumers as f64);
+        let step = self.node.sessions.delivery.longest_step(self.admin_context.env().monotonic());
+        let help = "The longest step of delivery in the last one to two minutes. Clients wait meanwhile.";
+        sample.gauge("delivery_longest_step_seconds", help, step.as_secs_f64());
     }
 
     fn replica_metrics(&self, sample: &mut Sample) {
@@ -313,5 +316,7 @@ impl Services {
         ] {
             sample.gauge_of("connections", "Connections now.", &[("kind", kind)], count(counter));
         }
+        let help = "Requests that wait at this node for the end of a job, or for a subject.";
+        sample.gauge("waiting_requests", help, self.admin_context.waits().count() as f64);
     }
 }
