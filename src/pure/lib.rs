@@ -16,5 +16,6 @@ pub mod machine;
 pub mod machine_pair;
 pub mod pager;
 pub mod planted;
+mod seq_set;
 
 use aqueduct_types as types;

@@ -145,6 +145,10 @@ impl StateView for MachinePair<'_> {
         self.channel(channel).map_or(0, Channel::early_starts)
     }
 
+    fn started_early(&self, channel: ChannelId, known: u64) -> Option<Vec<(Seq, Timestamp)>> {
+        self.channel(channel)?.started_early(known)
+    }
+
     fn keeps_first(&self, channel: ChannelId) -> bool {
         self.channel(channel).is_some_and(Channel::keeps_first)
     }

@@ -20,8 +20,7 @@ impl Dispatcher {
         self.refresh_if_stale(view, definition.channel, now);
         let index = self.indexes.get(&definition.channel);
         let index = index.filter(|_| definition.service.start_time_supported);
-        let unstarted = index
-            .map_or_else(SeqRanges::new, |index| view.unsettled_among(proxy, index.unstarted()));
+        let unstarted = index.map_or_else(SeqRanges::new, |index| index.unstarted_of(view, proxy));
         let next_due = |mut from: Seq| loop {
             let seq = view.next_unsettled(proxy, from)?;
             match unstarted.around(seq) {
@@ -72,8 +71,7 @@ impl Dispatcher {
         delayed +=
             recorded.filter(|seq| window.is_none_or(|window| !window.holds(*seq))).count() as u64;
         if definition.service.start_time_supported {
-            let unstarted = self.indexes.get(&definition.channel)?.unstarted();
-            delayed += view.unsettled_among(proxy, unstarted).count();
+            delayed += self.indexes.get(&definition.channel)?.unstarted_of(view, proxy).count();
         }
         Some((leased, delayed))
     }

@@ -24,7 +24,8 @@ use super::proxy::timers::ProxyTimers;
 use super::settle::proposals::Retry;
 use super::workers::Workers;
 use super::{
-    Action, Attachment, ConsumerKey, Departure, Failure, Mode, PageRead, Pull, Reasons, StateView,
+    Action, Attachment, ConsumerKey, Departure, Failure, Mode, PageRead, Pull, Reasons,
+    SLICE_STEPS, StateView,
 };
 use crate::fairness::Precedence;
 use crate::planted::{Bug, planted};
@@ -32,10 +33,6 @@ use crate::types::{
     ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, SeqRange, SeqRanges, Tenure, Timestamp,
     limits,
 };
-
-/// Extra turns per poll for proxies with more to settle. Each covers thousands of events, while
-/// other proxies wait.
-const EXTRA_TURNS_MAX: usize = 16;
 
 /// All soft delivery state of a leader; the module doc has its invariants.
 ///
@@ -57,8 +54,8 @@ pub struct Dispatcher {
     pub(super) replays: Replays,
     /// Proxies with more to settle or to read than one poll allows.
     unfinished: Vec<ProxyId>,
-    /// Extra turns given to such proxies in this poll.
-    extra_turns: usize,
+    /// The channels whose indexes are being cleaned.
+    pub(super) being_cleaned: BTreeSet<ChannelId>,
     /// The proxies that wait for room among the dead letters. Any change of their channel may bring it.
     awaiting_letter_room: BTreeMap<ChannelId, BTreeSet<ProxyId>>,
     timers: ProxyTimers,
@@ -90,7 +87,7 @@ impl Dispatcher {
             run_queue: RunQueue::default(),
             replays: Replays::default(),
             unfinished: Vec::new(),
-            extra_turns: 0,
+            being_cleaned: BTreeSet::new(),
             awaiting_letter_room: BTreeMap::new(),
             timers: ProxyTimers::default(),
             indexes: BTreeMap::new(),
@@ -484,7 +481,7 @@ impl Dispatcher {
     }
 
     /// Reports that the replicated state of a channel or its proxies changed. Proxies with type
-    /// patterns or a filter are woken only when a matching event arrives.
+    /// patterns or a filter, and idle subscribers with a filter, are woken only when a matching event arrives.
     pub fn channel_touched(&mut self, channel: ChannelId) {
         self.stale.insert(channel);
         for proxy in self.awaiting_letter_room.remove(&channel).into_iter().flatten() {
@@ -496,7 +493,8 @@ impl Dispatcher {
         let mut by_filter = index.into_iter().flat_map(|index| index.filters.proxies()).peekable();
         for owner in self.by_channel.get(&channel).into_iter().flatten() {
             let selects = |id| advance_to(&mut by_type, id) || advance_to(&mut by_filter, id);
-            if !owner.proxy().is_some_and(selects) {
+            let is_idle = index.is_some_and(|index| index.filters.is_idle(*owner));
+            if !owner.proxy().is_some_and(selects) && !is_idle {
                 self.run_queue.wake(*owner);
             }
         }
@@ -531,6 +529,7 @@ impl Dispatcher {
     pub fn poll(&mut self, view: &impl StateView, now: Timestamp) -> Vec<Action> {
         let mut out = Vec::new();
         self.refresh(view, now);
+        self.clean_index(view, now);
         while let Some(proxy) = self.timers.pop(now) {
             self.run_queue.wake(Owner::Proxy(proxy));
         }
@@ -553,10 +552,9 @@ impl Dispatcher {
             self.replays.served(owner, given, allowance, now);
             self.run_queue.ended(channel, owner, given, given == turn, now);
         }
-        self.extra_turns = 0;
         for proxy in std::mem::take(&mut self.unfinished) {
             if let Some(queue) = self.queues.get_mut(&proxy) {
-                queue.reads_left = limits::DISPATCH_EVENTS_MAX;
+                queue.reads_left = SLICE_STEPS;
             }
             self.run_queue.wake(Owner::Proxy(proxy));
         }
@@ -608,7 +606,8 @@ impl Dispatcher {
 
     /// When to poll next although no input comes; a time long past means at once.
     pub fn next_wakeup(&self) -> Option<Timestamp> {
-        if !self.run_queue.is_empty() || !self.stale.is_empty() || !self.initialized {
+        let has_channels = !self.stale.is_empty() || !self.being_cleaned.is_empty();
+        if !self.run_queue.is_empty() || has_channels || !self.initialized {
             return Some(Timestamp(0));
         }
         let times = [
@@ -686,12 +685,7 @@ impl Dispatcher {
         self.timers.set(proxy, queue.next_due());
         match queue.is_idle() {
             true => drop(self.forget_queue(proxy)),
-            false if queue.reads_left == 0 => self.unfinished.push(proxy),
-            false if more && self.extra_turns < EXTRA_TURNS_MAX => {
-                self.extra_turns += 1;
-                self.run_queue.wake(Owner::Proxy(proxy));
-            }
-            false if more => self.unfinished.push(proxy),
+            false if more || queue.reads_left == 0 => self.unfinished.push(proxy),
             false => {}
         }
         given
@@ -715,7 +709,7 @@ impl Dispatcher {
             self.page_reads.extend(cursor.page_read().filter(|_| index.pages.exist));
             // The cursor's progress may have made room for more results.
             may_plan |= cursor.take_filter_results(view, index, now);
-            if self.filter_work.after_subscriber_turn(cursor, &mut index.filters, may_plan) {
+            if self.filter_work.after_subscriber_turn(view, cursor, &mut index.filters, may_plan) {
                 // So that the same errors are not counted again after a reconnect.
                 cursor.report_position(&mut self.consumers, out);
             }

@@ -10,6 +10,7 @@ use super::flow::consumers::Consumers;
 use super::owner::Owner;
 use super::proxy::serve::DispatchContext;
 use super::{Action, ConsumerKey, Delivery, Need, PageRead, PageView, SlotView, StateView};
+use crate::seq_set::SeqSet;
 use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};
 
 /// The position of one plain subscriber. It keeps no event retained: events that leave the channel
@@ -85,9 +86,9 @@ impl Cursor {
     }
 
     /// Marks all skipped events as started, except those in `unstarted`.
-    pub fn start_all_but(&mut self, unstarted: &SeqRanges) {
+    pub fn start_all_but(&mut self, unstarted: &SeqSet) {
         let mut started = self.early.clone();
-        started.remove_all(unstarted);
+        started.remove_all(&unstarted.runs().collect());
         self.early.remove_all(&started);
         self.started.insert_all(&started);
     }
@@ -123,6 +124,13 @@ impl Cursor {
     /// Whether the cursor waits for the subscriber's filter.
     pub fn awaits_evaluation(&self) -> bool {
         self.is_unevaluated(self.next)
+    }
+
+    /// Whether it has nothing to deliver or to skip until further events come.
+    pub fn is_at_end(&self, view: &impl StateView) -> bool {
+        view.next_seq(self.channel) == Some(self.next)
+            && self.started.is_empty()
+            && self.resumes.is_none()
     }
 
     /// Delivers or skips up to `events_max` events; returns how many. Fewer means that nothing more
@@ -290,6 +298,13 @@ impl Cursor {
         let here = retained.filter(|(seq, _)| *seq == self.next);
         if here.is_some() && self.awaits_evaluation() {
             return false;
+        }
+        let rejected = self.filter.as_ref().filter(|_| here.is_none());
+        if let Some(after) = rejected.and_then(|filter| filter.after_rejected(self.next)) {
+            // They have left the history, so the client must not resume among them.
+            self.next = after.min(retained.map_or(after, |(seq, _)| seq));
+            self.report_position(consumers, out);
+            return true;
         }
         let after = here.and_then(|(seq, slot)| match slot {
             Some(slot) => self.after_passing(context, seq, &slot),

@@ -44,7 +44,8 @@
 //! - A plain subscriber gets every matching event from its start on, or is told of the gap. It
 //!   keeps no event retained.
 //! - An event of a sealed page is never taken for gone. Whoever needs its record waits: see `pages`.
-//! - A poll does bounded work ([`limits::DISPATCH_EVENTS_MAX`]) and touches only what changed.
+//! - A poll delivers at most [`limits::DISPATCH_EVENTS_MAX`] events, and touches only what changed. Work
+//!   on a whole backlog goes in slices of `SLICE_STEPS`, and the next poll is then due at once.
 //!
 //! Not handled here: payloads (an event is a key, a size, a type and delivery attributes). The
 //! driver therefore evaluates filters; `content` has the rules for their results.
@@ -97,3 +98,7 @@ pub use proxy::failures::{Failure, Reasons};
 pub use proxy::{claims::Claim, records::Protected, repeats::Repeat};
 pub use view::{FilterView, PageView, ProxyView, SlotView, StateView};
 pub use workers::WorkerKey;
+
+/// The events that long work, such as the expiry of a backlog, visits before other clients get a turn. That takes
+/// about a millisecond.
+const SLICE_STEPS: usize = 2048;

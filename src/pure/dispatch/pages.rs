@@ -102,7 +102,7 @@ impl Dispatcher {
 
     /// The number of events in a range that have yet to start.
     pub(crate) fn unstarted_in(&self, channel: ChannelId, range: SeqRange) -> u64 {
-        self.indexes.get(&channel).map_or(0, |index| index.unstarted().within(range).count())
+        self.indexes.get(&channel).map_or(0, |index| index.unstarted().count_in(range))
     }
 
     fn owners(&self, channel: ChannelId) -> impl Iterator<Item = Owner> {

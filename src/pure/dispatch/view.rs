@@ -198,6 +198,10 @@ pub trait StateView {
     /// A number that changes whenever an event of the channel is started early.
     fn early_starts(&self, channel: ChannelId) -> u64;
 
+    /// The events that were started early since that number was `known`, each with its former start time, if they
+    /// are all remembered.
+    fn started_early(&self, channel: ChannelId, known: u64) -> Option<Vec<(Seq, Timestamp)>>;
+
     /// Whether the channel has `on_same_subject=keep_first`.
     fn keeps_first(&self, channel: ChannelId) -> bool;
 

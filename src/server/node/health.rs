@@ -259,7 +259,8 @@ impl Services {
         let stats = self.node.sessions.delivery.stats(Vec::new()).await;
         sample.gauge("consumers", "Consumers attached here.", stats.consumers as f64);
         let step = self.node.sessions.delivery.longest_step(self.admin_context.env().monotonic());
-        let help = "The longest step of delivery in the last one to two minutes. Clients wait meanwhile.";
+        let help =
+            "The longest step of delivery in the last one to two minutes. Clients wait meanwhile.";
         sample.gauge("delivery_longest_step_seconds", help, step.as_secs_f64());
     }
 

@@ -11,19 +11,18 @@
 //! A new index omits sealed pages too, except for the copies of delayed events. Their other events are added
 //! when a page is loaded.
 
+mod cleanup;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::interests::Interests;
 use super::pages::KnownPages;
 use crate::dispatch::content::channel::ChannelFilters;
 use crate::dispatch::{SlotView, StateView};
+use crate::seq_set::SeqSet;
 use crate::types::{
     ChannelId, Order, ProxyId, ProxyQos, Seq, SeqRange, SeqRanges, Timestamp, limits,
 };
-
-/// The index is rebuilt when the entries added exceed twice its size after the last rebuild by this
-/// many.
-const SLACK: usize = 65_536;
 
 /// A position in a proxy's delivery order. The lowest rank goes first, then the lowest sequence.
 pub(crate) type Rank = i64;
@@ -73,9 +72,9 @@ pub(crate) fn ordinary(order: Order) -> Rank {
 pub(crate) struct EventIndex {
     /// Events before this sequence are indexed.
     known: Seq,
-    /// Before this sequence, events that were settled at the last build may be omitted.
+    /// Before this sequence, events that were settled at the last build or cleanup may be omitted.
     complete_from: Seq,
-    /// The proxies at the last build. They wait for no omitted event.
+    /// The proxies at that time. They wait for no omitted event.
     built_for: BTreeSet<ProxyId>,
     /// The first omitted event that had started lately, and the time of the build.
     omitted_lately: Option<(Seq, Timestamp)>,
@@ -106,7 +105,7 @@ pub(crate) struct EventIndex {
     /// The union of `priorities`; the next two are those of `stops` and `starts`.
     with_priority: SeqRanges,
     with_stop: SeqRanges,
-    with_start: SeqRanges,
+    with_start: SeqSet,
     /// Events whose stop time has passed. A proxy that ignores stop times ranks them as never
     /// expiring.
     ended: SeqRanges,
@@ -115,9 +114,10 @@ pub(crate) struct EventIndex {
     /// Until this time nothing is discarded, because consumers may still claim what an earlier leader
     /// gave them.
     pub claims_until: Option<Timestamp>,
-    /// Entries added since the last rebuild; `kept` is the size right after it.
+    /// Entries added since the last build or cleanup began; `kept` are those that it has kept.
     entered: usize,
     kept: usize,
+    cleanup: Option<cleanup::Next>,
 }
 
 impl EventIndex {
@@ -126,15 +126,12 @@ impl EventIndex {
         let Some(next) = view.next_seq(channel) else { return };
         self.move_early_starts(view, channel);
         let loaded = self.pages.follow(view, channel, now);
-        // Sealing frees the entries of its events only here.
-        let has_many_sealed =
-            (1..=2 * self.pages.newly_sealed).contains(&((self.kept + self.entered) as u64));
-        let is_due = self.known == 0 || self.entered > 2 * self.kept + SLACK || has_many_sealed;
-        if let Some(loaded) = loaded.filter(|_| !is_due) {
+        if let Some(loaded) = loaded.filter(|_| self.known > 0) {
             for range in loaded {
                 self.entered += self.add_older(view, channel, range);
             }
             view.marked(channel, self.known).for_each(|(seq, slot)| self.enter(seq, &slot));
+            self.clean_if_due();
         } else {
             self.build(view, channel, now);
             self.complete_from = next;
@@ -144,23 +141,32 @@ impl EventIndex {
 
     /// Gives the events that were started early their new start times.
     fn move_early_starts(&mut self, view: &impl StateView, channel: ChannelId) {
-        let count = view.early_starts(channel);
-        if std::mem::replace(&mut self.early_starts, count) == count {
-            return;
-        }
-        let mut moved = BTreeMap::<Timestamp, SeqRanges>::new();
-        self.starts.retain(|time, events| {
-            let mut early = SeqRanges::new();
-            for seq in events.iter().flat_map(|range| range.first..=range.last) {
-                if let Some(slot) = view.slot(channel, seq).filter(|slot| slot.start < *time) {
-                    moved.entry(slot.start).or_default().insert(seq);
-                    early.insert(seq);
-                }
+        let known = std::mem::replace(&mut self.early_starts, view.early_starts(channel));
+        if known != self.early_starts {
+            match view.started_early(channel, known) {
+                Some(events) => self.move_starts(view, channel, events),
+                // A cleanup compares every start time.
+                None => self.begin_cleanup(),
             }
-            events.remove_all(&early);
-            !events.is_empty()
-        });
-        merge(&mut self.starts, moved);
+        }
+    }
+
+    /// Moves events from their former start times to their present ones.
+    fn move_starts(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        events: Vec<(Seq, Timestamp)>,
+    ) {
+        for (seq, former) in events {
+            let class = self.starts.get_mut(&former).filter(|class| class.contains(seq));
+            let Some((class, slot)) = class.zip(view.slot(channel, seq)) else { continue };
+            class.remove_range(SeqRange::one(seq));
+            if class.is_empty() {
+                self.starts.remove(&former);
+            }
+            self.starts.entry(slot.start).or_default().insert(seq);
+        }
     }
 
     /// Indexes the events that are pending, or whose start is still to be reported.
@@ -255,7 +261,7 @@ impl EventIndex {
 
     fn clear(&mut self) {
         self.rebuilt = self.known > 0;
-        self.entered = 0;
+        (self.entered, self.cleanup) = (0, None);
         self.pages.newly_sealed = 0;
         self.omitted_lately = None;
         self.priorities.clear();
@@ -263,7 +269,7 @@ impl EventIndex {
         self.starts.clear();
         self.started_lately.clear();
         (self.with_priority, self.with_stop) = (SeqRanges::new(), SeqRanges::new());
-        (self.with_start, self.ended) = (SeqRanges::new(), SeqRanges::new());
+        (self.with_start, self.ended) = (SeqSet::default(), SeqRanges::new());
     }
 
     fn enter(&mut self, seq: Seq, slot: &SlotView) {
@@ -278,7 +284,7 @@ impl EventIndex {
         }
         if slot.start > Timestamp(0) {
             self.starts.entry(slot.start).or_default().insert(seq);
-            self.with_start.insert(seq);
+            self.with_start.insert(SeqRange::one(seq));
         }
     }
 
@@ -292,7 +298,7 @@ impl EventIndex {
             self.started_lately.pop_first();
         }
         let started = take_due(&mut self.starts, now);
-        self.with_start.remove_all(&started);
+        started.iter().for_each(|range| self.with_start.remove(range));
         started
     }
 
@@ -353,8 +359,13 @@ impl EventIndex {
     }
 
     /// The events that are not to be delivered yet.
-    pub fn unstarted(&self) -> &SeqRanges {
+    pub fn unstarted(&self) -> &SeqSet {
         &self.with_start
+    }
+
+    /// Those of them that a proxy waits for.
+    pub fn unstarted_of(&self, view: &impl StateView, proxy: ProxyId) -> SeqRanges {
+        view.unsettled_among(proxy, &self.with_start.runs().collect())
     }
 
     /// The lowest rank in use at or above `from`, the ordinary rank included, with its

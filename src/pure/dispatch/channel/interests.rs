@@ -1,8 +1,8 @@
 //! An index from event types to the proxies and plain subscribers that filter by type. It is
 //! derived from the replicated state.
 //!
-//! A type is matched once, when its first event arrives: by name against exact patterns, then
-//! against each pattern with a `*`. After that its id gives the matching owners. Owners without a
+//! A type is matched once, when its first event arrives: by name against exact patterns and those
+//! without a domain, then against each other pattern. After that its id gives the matching owners. Owners without a
 //! filter are not indexed, so a channel without patterns costs nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,7 +122,7 @@ impl Interests {
 
     /// Changes the set of owners of a pattern.
     fn index(&mut self, pattern: &TypePattern, change: impl FnOnce(&mut BTreeSet<Owner>) -> bool) {
-        match pattern.exact() {
+        match pattern.exact().or_else(|| of_any_domain(pattern)) {
             Some(name) => {
                 let owners = self.exact.entry(name.clone()).or_default();
                 change(owners);
@@ -176,13 +176,23 @@ impl Interests {
         }
         let qualified = EventType::borrow(name).qualified().map(EventType::from);
         let names = std::iter::once(&**name).chain(&qualified);
-        let exact = names.filter_map(|name| self.exact.get(name)).flatten();
+        let in_any_domain =
+            |name: &EventType| EventType { domain: "*".into(), kind: name.kind.clone() };
+        let names = names.flat_map(|name| [name.clone(), in_any_domain(name)]);
+        let exact = names.filter_map(|name| self.exact.get(&name)).flatten();
         let wild = self.wild.iter().filter(|(pattern, _)| pattern.picks(name.borrow()));
         let candidates = exact.chain(wild.flat_map(|(_, owners)| owners));
         let wants = |owner: &&Owner| self.owners.get(owner).is_some_and(|i| i.wants(name.borrow()));
         let wanted_by = candidates.filter(wants).copied().collect();
         self.types.insert(id, TypeMatches { name: name.clone(), wanted_by });
     }
+}
+
+/// The key of a pattern that names a type without its domain.
+fn of_any_domain(pattern: &TypePattern) -> Option<EventType> {
+    let text = pattern.to_string();
+    let kind = text.strip_prefix("*::").filter(|kind| !kind.contains('*'))?;
+    Some(EventType { domain: "*".into(), kind: kind.into() })
 }
 
 /// The patterns that an owner is indexed by: its own, or its admin's if it has none.

@@ -87,6 +87,9 @@ impl Dispatcher {
             self.replays.published(channel, now);
         }
         index.extend(view, channel, now);
+        if index.is_being_cleaned() {
+            self.being_cleaned.insert(channel);
+        }
         let have_pages_changed = index.pages.exist && index.pages.revision != known_pages;
         let definitions = view.definitions(channel);
         let known = index.definitions.replace(definitions);
@@ -119,6 +122,23 @@ impl Dispatcher {
         let due_now = self.indexes.get(&channel).and_then(EventIndex::next_due);
         self.channel_timers.set(channel, due, due_now);
         self.discard_overflow(view, channel, now);
+    }
+
+    /// Does one slice of the cleanup of an index.
+    pub(crate) fn clean_index(&mut self, view: &impl StateView, now: Timestamp) {
+        let Some(&channel) = self.being_cleaned.first() else { return };
+        self.refresh_if_stale(view, channel, now);
+        self.being_cleaned.remove(&channel);
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        let due = index.next_due();
+        let unreported = index.clean(view, channel, now);
+        self.channel_timers.set(channel, due, index.next_due());
+        if index.is_being_cleaned() {
+            self.being_cleaned.insert(channel);
+        }
+        if !unreported.is_empty() {
+            self.start_for_subscribers(channel, &unreported);
+        }
     }
 
     /// Reads the definitions of these proxies, some of which may be gone. `next` is the channel's next

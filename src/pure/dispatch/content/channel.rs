@@ -3,6 +3,9 @@
 //! Filters that keep up share one watermark, so a job costs nothing for a filter that no event of it
 //! passes. A filter that is new, costly, blocked or stalled is *behind*, and has a watermark of its
 //! own until it has reached the end of the channel.
+//!
+//! A plain subscriber at the end of the channel is *idle*: it gets no turn for the events that do not pass its
+//! filter. Those may leave the history meanwhile, so it is told how far they were all judged, and reports no gap there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,6 +17,9 @@ use crate::dispatch::owner::Owner;
 use crate::filter::{Matches, Members, Selector, SelectorSet};
 use crate::planted::{Bug, planted};
 use crate::types::{ChannelId, FilterErrors, ProxyId, Seq, SeqRange, Timestamp, limits};
+
+/// Idle subscribers get a turn after this many events, so that their clients learn their positions in time.
+const IDLE_EVENTS_MAX: u64 = 1024;
 
 /// The proxies and plain subscribers of a channel that have a filter.
 #[derive(Debug, Default)]
@@ -30,6 +36,9 @@ pub(crate) struct ChannelFilters {
     last_caught_up: Option<Owner>,
     /// Members to wake after the next result, even if no event passed.
     watchers: BTreeSet<Owner>,
+    idle: BTreeSet<Owner>,
+    /// The value of `live` when the first of the idle members became so.
+    idle_since: Seq,
     /// The sealed events at which members were found to wait, since this was last taken.
     pub awaited: BTreeSet<Seq>,
     /// The errors of all plain subscribers in this tenure.
@@ -49,6 +58,8 @@ struct Member {
     is_blocked: bool,
     /// The event at its watermark could not be evaluated, and is tried again at this time.
     retry: Option<Timestamp>,
+    /// It has judged every event from the beginning of its last idle time to this sequence.
+    judged: Seq,
 }
 
 /// The members at one time, in the order of their selectors.
@@ -90,8 +101,16 @@ impl ChannelFilters {
     /// Begins to evaluate the owner's events from `watermark` on, and forgets its earlier results.
     pub fn insert(&mut self, owner: Owner, selector: Selector, watermark: Seq) {
         let (selector, matches) = (Arc::new(selector), Matches::default());
-        let member =
-            Member { selector, watermark, matches, is_near: false, is_blocked: false, retry: None };
+        let member = Member {
+            selector,
+            watermark,
+            matches,
+            is_near: false,
+            is_blocked: false,
+            retry: None,
+            judged: 0,
+        };
+        self.idle.remove(&owner);
         self.members.insert(owner, member);
         self.behind.insert(owner);
         self.roster = None;
@@ -101,6 +120,7 @@ impl ChannelFilters {
         if self.members.remove(&owner).is_some() {
             self.behind.remove(&owner);
             self.watchers.remove(&owner);
+            self.idle.remove(&owner);
             self.roster = None;
         }
     }
@@ -148,6 +168,38 @@ impl ChannelFilters {
     /// Has the owner woken after the next result.
     pub fn watch(&mut self, owner: Owner) {
         self.watchers.insert(owner);
+    }
+
+    /// Has the owner woken only by an event that passes, if it keeps up. Returns whether it does.
+    pub fn make_idle(&mut self, owner: Owner) -> bool {
+        if self.idle.is_empty() {
+            self.idle_since = self.live;
+        }
+        self.members.contains_key(&owner)
+            && !self.behind.contains(&owner)
+            && self.idle.insert(owner)
+    }
+
+    pub fn is_idle(&self, owner: Owner) -> bool {
+        self.idle.contains(&owner)
+    }
+
+    /// Ends the owner's idle time, if it has one. Returns the sequence up to which it has judged all events of the
+    /// last such time.
+    pub fn end_idle(&mut self, owner: Owner) -> Seq {
+        let Some(member) = self.members.get_mut(&owner) else { return 0 };
+        if self.idle.remove(&owner) {
+            member.judged = self.live;
+        }
+        member.judged
+    }
+
+    fn wake_idle(&mut self, woken: &mut Vec<Owner>) {
+        while let Some(&owner) = self.idle.first() {
+            self.end_idle(owner);
+            self.idle.remove(&owner);
+            woken.push(owner);
+        }
     }
 
     /// When a stalled member is to be tried again, if that is after `now`.
@@ -206,6 +258,10 @@ impl ChannelFilters {
             Some(proxy) => take_events(pending(view, (channel, proxy), from..stop), stop),
             None => take_events(retained(view, channel, from..stop), stop),
         };
+        let has_gaps = (events.len() as u64) < upto.saturating_sub(from);
+        if kind == JobKind::Live && (has_gaps || self.live > self.idle_since + IDLE_EVENTS_MAX) {
+            self.wake_idle(woken);
+        }
         let roster = self.roster();
         let behind = roster.positions(ready.iter());
         let members = match kind {
@@ -309,6 +365,9 @@ impl ChannelFilters {
                 self.leave_live(owner);
             }
             let Some(member) = self.members.get_mut(&owner) else { continue };
+            if self.idle.remove(&owner) {
+                member.judged = reached;
+            }
             if reached > before {
                 member.add(matches, SeqRange { first: before, last: reached - 1 });
                 (member.watermark, member.retry) = (reached, None);
@@ -328,14 +387,15 @@ impl ChannelFilters {
             woken.push(owner);
         }
         if kind == JobKind::Live {
-            self.advance_live(upto, unreadable.is_some());
+            self.advance_live(upto, unreadable.is_some(), &mut woken);
         }
         woken
     }
 
-    fn advance_live(&mut self, upto: Seq, is_unreadable: bool) {
+    fn advance_live(&mut self, upto: Seq, is_unreadable: bool, woken: &mut Vec<Owner>) {
         self.live = self.live.max(upto);
         if is_unreadable {
+            self.wake_idle(woken);
             // Catch-up jobs try again, each for the members that wait for that event.
             let all: Vec<Owner> = self.owners().collect();
             all.into_iter().for_each(|owner| self.leave_live(owner));

@@ -64,6 +64,7 @@ impl FilterWork {
     /// true if the subscriber is told of errors.
     pub(in crate::dispatch) fn after_subscriber_turn(
         &mut self,
+        view: &impl StateView,
         cursor: &mut Cursor,
         filters: &mut ChannelFilters,
         may_plan: bool,
@@ -72,8 +73,9 @@ impl FilterWork {
         let errors = cursor.filter.as_mut().and_then(|filter| filter.report());
         let has_errors = errors.is_some();
         self.actions.extend(errors.map(|errors| FilterAction::Failed { consumer, errors }));
-        if cursor.awaits_evaluation() {
-            filters.watch(Owner::Volatile(consumer));
+        let (owner, is_at_end) = (Owner::Volatile(consumer), cursor.is_at_end(view));
+        if cursor.awaits_evaluation() && !(is_at_end && filters.make_idle(owner)) {
+            filters.watch(owner);
         }
         if may_plan {
             self.wake(cursor.channel);
@@ -112,9 +114,13 @@ impl Dispatcher {
         }
     }
 
-    /// The filter errors of plain subscribers in this tenure, for the channels that had any.
-    pub fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
-        let all = self.indexes.iter().map(|(id, index)| (*id, &index.filters.subscriber_errors));
+    /// The filter errors of plain subscribers in this tenure, for the channels that had any, or for `only`.
+    pub fn subscriber_filter_errors(
+        &self,
+        only: Option<ChannelId>,
+    ) -> BTreeMap<ChannelId, FilterErrors> {
+        let asked = only.map_or_else(|| self.indexes.range(..), |id| self.indexes.range(id..=id));
+        let all = asked.map(|(id, index)| (*id, &index.filters.subscriber_errors));
         all.filter(|(_, errors)| errors.count > 0).map(|(id, e)| (id, e.clone())).collect()
     }
 

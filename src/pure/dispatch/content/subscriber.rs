@@ -17,6 +17,8 @@ pub(crate) struct SubscriberFilter {
     watermark: Option<Seq>,
     /// Evaluated events that did not pass, and that the cursor has not skipped yet.
     excluded: SeqRanges,
+    /// The excluded events before this sequence were all judged, even if they are no longer retained.
+    judged: Seq,
     errors: FilterErrors,
     /// The number of errors that the subscriber was told.
     told: u64,
@@ -38,6 +40,7 @@ impl SubscriberFilter {
             on_error,
             watermark,
             excluded,
+            judged: 0,
             errors,
             told: 0,
             is_due: true,
@@ -53,9 +56,15 @@ impl SubscriberFilter {
         &self.excluded
     }
 
+    /// The sequence after the run of events from `seq` on that were judged and did not pass, if `seq` is one.
+    pub fn after_rejected(&self, seq: Seq) -> Option<Seq> {
+        let run = self.excluded.around(seq).filter(|_| seq < self.judged)?;
+        Some(self.judged.min(run.last + 1))
+    }
+
     /// Has evaluation begin again, at the cursor's next position.
     pub fn restart(&mut self) {
-        (self.watermark, self.excluded) = (None, SeqRanges::new());
+        (self.watermark, self.excluded, self.judged) = (None, SeqRanges::new(), 0);
     }
 
     /// Takes in the results of evaluation. `from` is the first event that the cursor may still
@@ -73,6 +82,7 @@ impl SubscriberFilter {
             self.watermark = Some(from);
             return true;
         };
+        self.judged = filters.end_idle(owner);
         self.excluded.remove_range(SeqRange { first: 0, last: next.saturating_sub(1) });
         if watermark > before {
             let mut failed =

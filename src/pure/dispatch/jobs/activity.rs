@@ -252,7 +252,7 @@ impl Dispatcher {
             unstarted: view.pending(proxy).saturating_sub(count),
             oldest_ms: oldest.map_or(0, |oldest| now.millis_since(oldest)),
         };
-        if self.indexes.get(&channel)?.unstarted().range_count() > UNCACHED_RUNS_MAX {
+        if self.indexes.get(&channel)?.unstarted().runs().nth(UNCACHED_RUNS_MAX).is_some() {
             self.recent_work.due.insert(proxy, due);
         }
         Some(due)

@@ -61,7 +61,7 @@ impl Dispatcher {
         page.next = view.next_unsettled(proxy, from);
         for _ in 0..max + delivered.len() + SKIPS_MAX {
             let Some(seq) = page.next.filter(|_| page.jobs.len() < max) else { return };
-            let delayed = index.and_then(|index| index.unstarted().around(seq));
+            let delayed = index.and_then(|index| index.unstarted().run_at(seq));
             if delayed.is_none() && !delivered.contains(&seq) && !self.is_settling(proxy, seq) {
                 // A sealed event is at most as old as its page.
                 let accepted = view.slot(channel, seq).map(|slot| slot.accepted);
@@ -91,7 +91,7 @@ impl Dispatcher {
         let unstarted = self.indexes.get(&definition.channel)?.unstarted();
         let full = seqs.len() + max;
         for _ in 0..max + SKIPS_MAX {
-            let seq = unstarted.next_from(from)?;
+            let seq = unstarted.first_from(from)?;
             from = view.next_unsettled(proxy, seq)?;
             if from == seq {
                 if seqs.len() == full {

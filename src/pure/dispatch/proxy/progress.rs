@@ -305,8 +305,8 @@ pub(crate) struct PassedEvents {
     released: RoaringTreemap,
     /// All of them in the order of their ranks; only for orders that have ranks.
     ranked: BTreeSet<(Rank, Seq)>,
-    /// Events were added that are not in `ranked` yet.
-    unranked: bool,
+    /// The events that were added since `ranked` was brought up to date. `None` stands for all.
+    unranked: Option<RoaringTreemap>,
     /// Events dropped because they turned out to be settled.
     settled: SeqRanges,
     /// Events whose ranks only the records of their sealed pages tell.
@@ -334,12 +334,18 @@ impl PassedEvents {
 
     pub fn put_back(&mut self, range: SeqRange) {
         self.returned.insert_range(range);
-        self.unranked = true;
+        self.note_unranked(range);
     }
 
     pub fn release(&mut self, range: SeqRange) {
         self.released.extend(range.first..=range.last);
-        self.unranked = true;
+        self.note_unranked(range);
+    }
+
+    fn note_unranked(&mut self, range: SeqRange) {
+        if let Some(unranked) = &mut self.unranked {
+            unranked.insert_range(range.first..=range.last);
+        }
     }
 
     pub fn remove(&mut self, range: SeqRange) {
@@ -374,7 +380,7 @@ impl PassedEvents {
     /// Forgets the ranks after the proxy's order changed.
     pub fn forget_ranks(&mut self) {
         self.ranked.clear();
-        self.unranked = true;
+        self.unranked = None;
     }
 
     /// The first unsettled event in order. Drops settled events on the way.
@@ -399,12 +405,19 @@ impl PassedEvents {
     }
 
     fn first_in_rank(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
-        if std::mem::take(&mut self.unranked) {
+        if self.unranked.as_ref().is_none_or(|unranked| !unranked.is_empty()) {
             // Drop leading runs of settled events first, which would be slow to walk one by one.
             self.first_in_sequence(view, scope.proxy);
-            let returned = self.returned.iter().flat_map(|range| range.first..=range.last);
+            let unranked = self.unranked.replace(RoaringTreemap::new()).unwrap_or_else(|| {
+                let mut all = self.released.clone();
+                all.extend(self.returned.iter().flat_map(|range| range.first..=range.last));
+                all
+            });
             let mut gone = SeqRanges::new();
-            for seq in returned.chain(&self.released) {
+            for seq in unranked {
+                if !self.contains(seq) {
+                    continue;
+                }
                 match (view.slot(scope.channel, seq), view.sealed_at(scope.channel, seq)) {
                     (Some(slot), _) => drop(self.ranked.insert((rank(scope.service, &slot), seq))),
                     (None, Some(page)) if view.is_pending(scope.proxy, seq) => {

@@ -22,7 +22,7 @@ use crate::dispatch::settle::pending::PendingSettlements;
 use crate::dispatch::settle::proposals::Proposals;
 use crate::dispatch::settle::subjects::Subjects;
 use crate::dispatch::settle::type_filter::TypeFilter;
-use crate::dispatch::{Action, ConsumerKey, Departure, ProxyView, StateView, UserKey};
+use crate::dispatch::{Action, ConsumerKey, Departure, ProxyView, SLICE_STEPS, StateView, UserKey};
 use crate::fairness::{Precedence, RoundRobin};
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -73,6 +73,8 @@ pub(crate) struct Queue {
     pub(crate) key_order: KeyOrder,
     /// How many more events may move into `key_order` in this poll.
     pub(crate) reads_left: usize,
+    /// The turns in a row in which a fair proxy has used up those reads.
+    pub(super) slices_read: usize,
     pub(crate) type_filter: TypeFilter,
     pub(crate) filter: Option<Box<ProxyFilter>>,
     pub(crate) settling: SeqRanges,
@@ -149,7 +151,8 @@ impl Queue {
             delayed: BTreeSet::new(),
             paused_in_front: BTreeSet::new(),
             passed: PassedEvents::default(),
-            reads_left: limits::DISPATCH_EVENTS_MAX,
+            reads_left: SLICE_STEPS,
+            slices_read: 0,
             type_filter,
             filter: None,
             settling: SeqRanges::new(),

@@ -15,13 +15,16 @@ use crate::dispatch::flow::demand::Terms;
 use crate::dispatch::flow::pacing::Pacing;
 use crate::dispatch::jobs::records::has_unused_attempt;
 use crate::dispatch::{
-    Action, ConsumerKey, Delivery, Need, SlotView, StateView, UserKey, WorkerKey,
+    Action, ConsumerKey, Delivery, Need, SLICE_STEPS, SlotView, StateView, UserKey, WorkerKey,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{OrderKey, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
 
 /// How long a redelivery waits before it looks again whether its record is in memory.
 const PAGE_WAIT_MS: u64 = 100;
+
+/// A fair proxy reads this many slices of a backlog before it chooses among their keys.
+const FAIR_SLICES: usize = 8;
 
 /// A deliverable event.
 struct Candidate {
@@ -57,7 +60,7 @@ impl Queue {
         let mut given = 0;
         // Once the reads are used up, only the end of the poll renews them.
         if self.reads_left > 0 {
-            self.reads_left = limits::DISPATCH_EVENTS_MAX;
+            self.reads_left = SLICE_STEPS;
         }
         let may_deliver = self.may_deliver();
         if self.filter.is_some() {
@@ -69,6 +72,10 @@ impl Queue {
         self.count_arrivals(context);
         if self.key_order.rules.is_fair {
             self.find_keys(context);
+            self.slices_read = if self.reads_left == 0 { self.slices_read + 1 } else { 0 };
+            if (1..FAIR_SLICES).contains(&self.slices_read) {
+                return 0;
+            }
         }
         let settled = self.settled_unreported(context);
         if may_deliver && self.paces_beside_pulls(consumers) {
@@ -206,7 +213,7 @@ impl Queue {
         let unwanted = self.unwanted_at_most(context.view);
         let elsewhere = out as u64 + self.settling.count() - settled + unwanted;
         let early = match service.start_time_supported {
-            true => context.view.unsettled_among(self.id, context.index.unstarted()).count(),
+            true => context.index.unstarted_of(context.view, self.id).count(),
             false => 0,
         };
         let waiting = context.view.pending(self.id).saturating_sub(elsewhere + early);

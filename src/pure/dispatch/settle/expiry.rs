@@ -9,7 +9,7 @@ use crate::dispatch::proxy::progress::Progress;
 use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::proxy::retries::Retries;
 use crate::dispatch::proxy::window::{State, WindowEntry};
-use crate::dispatch::{Need, SlotView, StateView};
+use crate::dispatch::{Need, SLICE_STEPS, SlotView, StateView};
 use crate::planted::{Bug, planted};
 use crate::types::{Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
@@ -32,7 +32,8 @@ impl Queue {
         let unscanned = self.skip_superseded(view, index);
         self.end_given_back(view, index, now);
         let timeouts = self.expire_old(view, index, now) | self.expire_delayed(view, now);
-        let excess = self.discard_excess(view, index, now);
+        // Events that are about to expire take no room.
+        let excess = !timeouts && self.discard_excess(view, index, now);
         unfiltered || unscanned || timeouts || excess
     }
 
@@ -180,7 +181,7 @@ impl Queue {
             self.passed_delayed.clear();
             return false;
         }
-        for _ in 0..limits::DISPATCH_EVENTS_MAX {
+        for _ in 0..SLICE_STEPS {
             let next = view.next_unsettled(self.id, self.timed_out);
             let Some(seq) = next.filter(|seq| *seq < self.watermark()) else { return false };
             let channel = self.definition.channel;
@@ -233,7 +234,7 @@ impl Queue {
             self.passed_delayed.retain(|(_, seq)| view.next_unsettled(id, *seq) == Some(*seq));
         }
         let service = self.definition.service;
-        for _ in 0..limits::DISPATCH_EVENTS_MAX {
+        for _ in 0..SLICE_STEPS {
             let Some(&(start, seq)) = self.passed_delayed.first() else { return false };
             // Their acceptance is long enough ago.
             if let Some(due) = service.timeout_end(Timestamp(0), start).filter(|due| *due > now) {

@@ -1,5 +1,6 @@
 //! A fake `StateView` that tests control directly.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -34,6 +35,10 @@ pub struct FakeFacts {
     pub types: Vec<Arc<EventType>>,
     pub is_scarce: bool,
     pub proxies: BTreeMap<ProxyId, FakeProxy>,
+    /// The events that were started early, with their former start times.
+    pub started_early: Vec<(Seq, Timestamp)>,
+    /// How often the record of an event was read.
+    pub reads: Cell<usize>,
 }
 
 #[derive(Debug)]
@@ -59,6 +64,8 @@ impl Default for FakeFacts {
             types: Vec::new(),
             is_scarce: false,
             proxies,
+            started_early: Vec::new(),
+            reads: Cell::new(0),
         }
     }
 }
@@ -221,13 +228,14 @@ impl StateView for FakeFacts {
 
     fn unsettled_from(&self, proxy: ProxyId, from: Seq) -> Option<SeqRange> {
         let first = self.next_unsettled(proxy, from)?;
-        let goes_on = |seq: &Seq| self.is_pending(proxy, *seq);
-        let last = (first..self.end()).take_while(goes_on).last()?;
-        Some(SeqRange { first, last })
+        let settled = self.proxies[&proxy].settled.range(first..self.end()).next();
+        Some(SeqRange { first, last: settled.map_or(self.end(), |(seq, _)| *seq) - 1 })
     }
 
     fn pending(&self, proxy: ProxyId) -> u64 {
-        FakeFacts::pending(self, proxy).len() as u64
+        let settled = &self.proxies[&proxy].settled;
+        let beyond = settled.range(..1).count() + settled.range(self.end()..).count();
+        (self.events.len() + beyond - settled.len()) as u64
     }
 
     fn spent(&self, _: ProxyId) -> u64 {
@@ -274,6 +282,7 @@ impl StateView for FakeFacts {
 
     fn slot(&self, channel: ChannelId, seq: Seq) -> Option<SlotView> {
         assert_eq!(channel, CHANNEL);
+        self.reads.set(self.reads.get() + 1);
         let event = *self.events.get(seq.checked_sub(1)? as usize)?;
         let key = PayloadKey { position: seq as u32, ..event.key };
         let waits = |proxy: &&FakeProxy| !proxy.settled.contains_key(&seq);
@@ -332,6 +341,15 @@ impl StateView for FakeFacts {
         self.proxies[&proxy].attempts.get(&seq).copied().unwrap_or(0)
     }
 
+    fn early_starts(&self, _: ChannelId) -> u64 {
+        self.started_early.len() as u64
+    }
+
+    /// It remembers only 100.
+    fn started_early(&self, _: ChannelId, known: u64) -> Option<Vec<(Seq, Timestamp)>> {
+        Some(self.started_early[known as usize..].to_vec()).filter(|events| events.len() <= 100)
+    }
+
     // The fake has none of the following state. The tests of `delivery` cover it with a real machine.
 
     fn filter(&self, _proxy: ProxyId) -> Option<FilterView> {
@@ -388,10 +406,6 @@ impl StateView for FakeFacts {
 
     fn job_records(&self, _proxy: ProxyId) -> Option<&JobRecords> {
         None
-    }
-
-    fn early_starts(&self, _channel: ChannelId) -> u64 {
-        0
     }
 
     fn keeps_first(&self, _channel: ChannelId) -> bool {

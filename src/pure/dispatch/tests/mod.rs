@@ -9,3 +9,4 @@ mod keys;
 mod model;
 mod property;
 mod scripts;
+mod steps;

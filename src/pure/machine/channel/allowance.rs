@@ -4,8 +4,8 @@
 //! allowance until no proxy waits for them.
 
 use super::slot::Tally;
-use crate::machine::proxy::sequences::SeqSet;
 use crate::machine::state_hash::{self, HashKind};
+use crate::seq_set::SeqSet;
 use crate::types::{ChannelId, Seq, SeqRange};
 
 #[derive(Debug, Clone, Default)]

@@ -17,6 +17,7 @@ pub mod pages;
 mod paging;
 pub mod passed_over;
 pub mod provenance;
+mod recent;
 mod redefined;
 mod runs;
 pub mod sealed;
@@ -277,7 +278,13 @@ impl Channel {
 
     /// A number that changes whenever an event is started early.
     pub(crate) fn early_starts(&self) -> u64 {
-        self.slots.early_starts
+        self.slots.early_starts.count()
+    }
+
+    /// The events that were started early since that number was `known`, with their former start times, if they
+    /// are all remembered.
+    pub(crate) fn started_early(&self, known: u64) -> Option<Vec<(Seq, Timestamp)>> {
+        self.slots.early_starts.since(known)
     }
 
     /// The first event retained at or after `from`.

@@ -1,11 +1,12 @@
 //! The pages of one channel, found by sequence.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::page::Page;
+use super::recent::Recent;
 use super::sealed::SealedPage;
 use super::waits::Places;
 use crate::types::{Seq, SeqRange};
@@ -26,10 +27,8 @@ pub(crate) struct Pages {
     pub(super) loaded: BTreeMap<Seq, Arc<Page>>,
     /// The retained events in sealed pages; derived.
     pub(super) sealed_events: u64,
-    /// Not replicated: how often a page was sealed or loaded since this node loaded its state.
-    changes: u64,
-    /// The ranges of the latest of those pages.
-    changed: VecDeque<SeqRange>,
+    /// The ranges of the pages that were sealed or loaded.
+    changed: Recent<SeqRange, CHANGES_MAX>,
 }
 
 /// The pages of a channel in a snapshot.
@@ -90,22 +89,17 @@ impl Pages {
     }
 
     pub(super) fn note_change(&mut self, range: SeqRange) {
-        if self.changed.len() == CHANGES_MAX {
-            self.changed.pop_front();
-        }
-        self.changed.push_back(range);
-        self.changes += 1;
+        self.changed.push(range);
     }
 
     /// A number that rises whenever a page is sealed or loaded.
     pub fn changes(&self) -> u64 {
-        self.changes
+        self.changed.count()
     }
 
     /// The pages that were sealed or loaded since that number was `known`, if they are all remembered.
     pub fn changed_since(&self, known: u64) -> Option<Vec<SeqRange>> {
-        let count = usize::try_from(self.changes.checked_sub(known)?).ok()?;
-        Some(self.changed.range(self.changed.len().checked_sub(count)?..).copied().collect())
+        self.changed.since(known)
     }
 
     /// This part of the state hash; 0 without pages.

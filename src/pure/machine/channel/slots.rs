@@ -31,12 +31,13 @@ use super::offered::Offered;
 use super::pages::{PageParts, Pages};
 use super::passed_over::PassedOver;
 use super::provenance::ProvenanceTable;
+use super::recent::Recent;
 use super::slot::{Arrival, DeliveryAttributes, ExceededLimit, QueueLimit, Slot, Tally, TypeLimit};
 use super::subjects::table::SubjectTable;
 use crate::machine::old_rules::OldRule;
-use crate::machine::proxy::sequences::SeqSet;
 use crate::machine::state_hash::{self, HashKind, HashSum};
 use crate::machine::{ProtocolLevel, shared};
+use crate::seq_set::SeqSet;
 use crate::types::{ChannelId, PayloadKey, Seq, SeqRange, SeqRanges, Timestamp, TypeId};
 
 /// Slots per chunk. What a chunk holds is part of the state hash, so this is part of the format.
@@ -102,9 +103,9 @@ pub(crate) struct Slots {
     /// The level whose rules the channel follows.
     #[serde(skip)]
     pub level: ProtocolLevel,
-    /// How many start times were moved since this node loaded its state.
+    /// The events whose start times were moved, with their former ones.
     #[serde(skip)]
-    pub early_starts: u64,
+    pub(super) early_starts: Recent<(Seq, Timestamp), 4096>,
     /// Whether this node has held an event with a priority since it loaded its state.
     #[serde(skip)]
     pub has_priorities: bool,
@@ -182,7 +183,7 @@ impl Slots {
             retained: Tally::default(),
             sum: HashSum::default(),
             level: ProtocolLevel::default(),
-            early_starts: 0,
+            early_starts: Recent::default(),
             has_priorities: false,
         }
     }
@@ -434,7 +435,7 @@ impl Slots {
         }
         // The records on disk have the old time.
         self.pages.end_loaded(seq);
-        self.early_starts += 1;
+        self.early_starts.push((seq, old.mark.start));
     }
 
     /// Keeps a newly appended event retained until `let_go`.

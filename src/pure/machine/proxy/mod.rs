@@ -4,7 +4,6 @@ pub mod filter;
 pub mod ledger;
 pub mod mistyped;
 pub mod outcomes;
-pub mod sequences;
 pub mod settled;
 pub mod spent;
 

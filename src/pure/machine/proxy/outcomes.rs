@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use super::Proxy;
-use super::sequences::SeqSet;
 use crate::machine::Machine;
+use crate::seq_set::SeqSet;
 use crate::types::{Counts, Outcome, Seq, SeqRange};
 
 /// The latest sequences for which a record knows whether they were `filtered`. Few in tests, so

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::outcomes::OutcomeRecord;
-use super::sequences::SeqSet;
 use crate::machine::state_hash::{self, HashKind, HashSum};
 use crate::planted::{Bug, planted};
+use crate::seq_set::SeqSet;
 use crate::types::{Counts, Outcome, ProxyId, Seq, SeqRange, SeqRanges};
 
 /// The first or last event of a run with one outcome.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::machine::proxy::sequences::SeqSet;
 use crate::machine::{Machine, ProtocolLevel};
+use crate::seq_set::SeqSet;
 use crate::types::ChannelId;
 
 #[derive(Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -11,6 +12,7 @@ use super::consumers::{ConsumerSource, Page};
 use super::cron::BlockedSchedules;
 use super::driver::SessionUser;
 use super::jobs::DispatcherCall;
+use super::longest_step::LongestStep;
 use super::outbox::Outbox;
 use super::request::{ConsumerId, Request, SessionId, SessionKind};
 use crate::core::consensus::Prepare;
@@ -41,6 +43,7 @@ pub(super) struct Shared {
     next_session: AtomicU64,
     subscribers: Mutex<BTreeMap<ChannelId, usize>>,
     pub blocked_schedules: Mutex<Arc<BlockedSchedules>>,
+    pub longest_step: LongestStep,
 }
 
 /// What a transaction depends on, and who gets its result.
@@ -67,7 +70,7 @@ pub(super) enum QueuedInput {
     Explain(Vec<ProxyId>, Option<Seq>, oneshot::Sender<BTreeMap<ProxyId, Explanation>>),
     Backlogs(Vec<ProxyId>, oneshot::Sender<Vec<(ProxyId, ProxyBacklog)>>),
     LegLedgers(Vec<ProxyId>, oneshot::Sender<BTreeMap<ProxyId, LegLedger>>),
-    FilterErrors(oneshot::Sender<BTreeMap<ChannelId, FilterErrors>>),
+    FilterErrors(Option<ChannelId>, oneshot::Sender<BTreeMap<ChannelId, FilterErrors>>),
     Purged(ProxyId),
     Call(DispatcherCall),
     Consumers(ConsumerId, oneshot::Sender<Page<ConsumerSource, ConsumerId>>),
@@ -202,6 +205,11 @@ impl Handle {
         self.shared.blocked_schedules.lock().clone()
     }
 
+    /// The longest step of the delivery task in the last one to two minutes. `now` is monotonic.
+    pub fn longest_step(&self, now: Duration) -> Duration {
+        self.shared.longest_step.at(now)
+    }
+
     /// Whether the channel has a plain subscriber: one without a durable proxy.
     pub fn has_subscribers(&self, channel: ChannelId) -> bool {
         self.shared.subscribers().contains_key(&channel)
@@ -258,10 +266,13 @@ impl Handle {
         ledgers.await.unwrap_or_default()
     }
 
-    /// The filter errors of plain subscribers in this tenure, for the channels that had any.
-    pub(crate) async fn subscriber_filter_errors(&self) -> BTreeMap<ChannelId, FilterErrors> {
+    /// The filter errors of plain subscribers in this tenure, for the channels that had any, or for `only`.
+    pub(crate) async fn subscriber_filter_errors(
+        &self,
+        only: Option<ChannelId>,
+    ) -> BTreeMap<ChannelId, FilterErrors> {
         let (answer, errors) = oneshot::channel();
-        let _ = self.queued.send(QueuedInput::FilterErrors(answer)).await;
+        let _ = self.queued.send(QueuedInput::FilterErrors(only, answer)).await;
         errors.await.unwrap_or_default()
     }
 

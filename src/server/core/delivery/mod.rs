@@ -43,6 +43,7 @@ mod driver;
 mod filter_job;
 mod handle;
 mod jobs;
+mod longest_step;
 mod new_filter;
 mod outbox;
 mod pages;

@@ -134,6 +134,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 self.env.sleep(Duration::from_secs(1)).await;
                 wakeup = Wakeup::Tenure(self.cluster.tenure());
             }
+            let began = self.env.monotonic();
             match wakeup {
                 Wakeup::Tenure(tenure) => self.set_tenure(tenure),
                 Wakeup::Urgent(notice) => self.notice(notice),
@@ -145,6 +146,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             }
             self.drain_inputs();
             self.round();
+            self.shared.longest_step.note(began, self.env.monotonic());
             if self.overtaken || self.driver.as_ref().is_none_or(Driver::is_ready_to_hand_over) {
                 // A caller may have given up.
                 self.handover_waiters.drain(..).for_each(|waiter| _ = waiter.send(()));
@@ -311,6 +313,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
     fn changed(&mut self, channels: &BTreeSet<ChannelId>) {
         if let Some(driver) = &mut self.driver {
             driver.changed(channels);
+            self.pager.changed(channels);
         }
     }
 
@@ -373,8 +376,8 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     let _ = answer.send(proxies.into_iter().filter_map(count).collect());
                 }
             }
-            QueuedInput::FilterErrors(answer) => {
-                let errors = self.driver.as_ref().map(Driver::subscriber_filter_errors);
+            QueuedInput::FilterErrors(only, answer) => {
+                let errors = self.driver.as_ref().map(|d| d.subscriber_filter_errors(only));
                 let _ = answer.send(errors.unwrap_or_default());
             }
             QueuedInput::Consumers(first, answer) => {

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use crate::seq_set::SeqSet;
 use crate::types::unstable::read_subject;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::order::{Record, SubjectOrder};
 use crate::machine::channel::dedup::index::Index;
-use crate::machine::proxy::sequences::SeqSet;
 use crate::machine::shared;
 use crate::machine::state_hash::{self, HashKind, HashSum};
 use crate::types::{ChannelId, DedupKey, Seq, SeqRange};

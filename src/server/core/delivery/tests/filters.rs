@@ -7,7 +7,7 @@ use futures::FutureExt;
 use super::*;
 use crate::core::delivery::filter_job;
 use crate::core::dispatch::{EventState, FilterJob, Wait};
-use crate::types::{Event, Subscription, Value};
+use crate::types::{Event, QosKey, Subscription, Value};
 use crate::wire::EventsBlockBuilder;
 
 mod many;
@@ -334,8 +334,54 @@ fn a_plain_subscriber_gets_what_passes_and_hears_of_errors() {
         _ => None,
     });
     assert_eq!(told.collect::<Vec<_>>(), [1, 2]);
-    let totals: BTreeMap<_, _> = rig.rig.driver.subscriber_filter_errors();
+    let totals: BTreeMap<_, _> = rig.rig.driver.subscriber_filter_errors(None);
     assert_eq!(totals[&channel].latest.as_ref().map(|error| error.seq), Some(4));
+    let of = |id| rig.rig.driver.subscriber_filter_errors(Some(id)).len();
+    let other = crate::types::ChannelId(channel.0 + 1);
+    assert_eq!((of(channel), of(other)), (1, 0), "one channel's report has no other");
+}
+
+/// A subscriber to `n = 1` at the end of a channel with this history.
+fn idle_subscriber(history_events: i64) -> Filtering {
+    let mut rig = Filtering::new();
+    let channel = rig.rig.cluster.read(default_channel);
+    let settings = vec![(QosKey::HISTORY_EVENTS, Some(history_events))];
+    rig.apply(Command::ChangeQos { target: Target::Channel(channel), settings });
+    let types = subscription("n = 1");
+    rig.rig.attach(1, Attachment::Volatile { channel, next_seq: 1, types, resumes: None }, PUSH);
+    rig.publish(&numbered([0]));
+    rig.run();
+    rig
+}
+
+fn gaps(rig: &Filtering) -> usize {
+    rig.messages.iter().filter(|message| matches!(message, ServerMessage::Gap(_))).count()
+}
+
+#[test]
+fn an_idle_subscriber_takes_no_turn_and_reports_no_gap_for_events_that_do_not_pass() {
+    let mut rig = idle_subscriber(2);
+    let turns = |rig: &Filtering| {
+        let stats = rig.rig.driver.subscriber_stats(rig.rig.cluster.now());
+        stats.values().map(|stats| stats.turns).sum::<u64>()
+    };
+    let before = turns(&rig);
+    for _ in 0..10 {
+        rig.publish(&numbered([0]));
+        rig.run();
+    }
+    assert_eq!(turns(&rig), before);
+    rig.publish(&numbered([1]));
+    rig.run();
+    assert_eq!((rig.take_delivered(), gaps(&rig)), (vec![12], 0));
+}
+
+#[test]
+fn an_idle_subscriber_is_told_of_events_that_left_before_they_were_judged() {
+    let mut rig = idle_subscriber(2);
+    rig.publish(&numbered([1, 0, 0]));
+    rig.run();
+    assert_eq!((rig.take_delivered(), gaps(&rig)), (vec![], 1));
 }
 
 #[test]

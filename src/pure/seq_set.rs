@@ -123,6 +123,19 @@ impl SeqSet {
         run
     }
 
+    /// The run of consecutive members that goes on from `seq`, if that is one.
+    pub fn run_at(&self, seq: Seq) -> Option<SeqRange> {
+        self.contains(seq).then(|| self.run_from(seq))?
+    }
+
+    /// The members in `range`.
+    pub fn within(&self, range: SeqRange) -> SeqRanges {
+        let after = |run: &SeqRange| self.run_from(run.last.checked_add(1)?);
+        let runs = std::iter::successors(self.run_from(range.first), after);
+        let runs = runs.take_while(|run| run.first <= range.last);
+        runs.map(|run| SeqRange { last: run.last.min(range.last), ..run }).collect()
+    }
+
     /// The first of the consecutive members that end with `last`, if that is one.
     pub fn run_upto(&self, last: Seq) -> Option<Seq> {
         let mut first = None;

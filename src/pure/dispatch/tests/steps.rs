@@ -1,0 +1,168 @@
+//! The longest poll does not grow with the backlog. Its length is the number of records that it reads.
+
+use super::fake::{CHANNEL, FakeFacts};
+use crate::dispatch::*;
+use crate::types::{ConsumerIdentity, Order, OrderKey, ProxyId, ProxyQos, Seq, Tenure, Timestamp};
+
+const PROXY: ProxyId = ProxyId(1);
+const CONSUMER: ConsumerKey = ConsumerKey(1);
+const LATER: Timestamp = Timestamp(3_600_000_000);
+/// The smaller backlog. The larger one is large enough for a cleanup of the index.
+const SIZE: usize = 10_000;
+
+struct Run {
+    facts: FakeFacts,
+    dispatcher: Dispatcher,
+    now: Timestamp,
+    longest: usize,
+    delivered: Vec<Seq>,
+}
+
+impl Run {
+    fn new(service: ProxyQos) -> Run {
+        let mut facts = FakeFacts::default();
+        facts.add_proxy(PROXY, service);
+        let dispatcher = Dispatcher::new(Tenure(1));
+        Run { facts, dispatcher, now: Timestamp(1), longest: 0, delivered: Vec::new() }
+    }
+
+    /// Polls, and applies the settlements, until nothing is due.
+    fn settle(&mut self) {
+        self.dispatcher.channel_touched(CHANNEL);
+        while self.dispatcher.next_wakeup().is_some_and(|due| due <= self.now) {
+            self.facts.reads.set(0);
+            let actions = self.dispatcher.poll(&self.facts, self.now);
+            self.longest = self.longest.max(self.facts.reads.get());
+            for action in actions {
+                match &action {
+                    Action::Settle { proposal, .. } => {
+                        self.facts.apply(&action);
+                        self.dispatcher.applied(PROXY, *proposal, false, self.now);
+                    }
+                    Action::Deliver { events, .. } => {
+                        self.delivered.extend(events.iter().map(|event| event.seq));
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// Publishes in batches. `mark` gets each event with its number.
+    fn publish(&mut self, count: usize, mark: impl Fn(u64, &mut SlotView)) {
+        for number in 0..count as u64 {
+            let mut event = FakeFacts::plain(2, 10);
+            mark(number, &mut event);
+            self.facts.events.push(event);
+            if number % 1000 == 999 {
+                self.settle();
+            }
+        }
+        self.settle();
+    }
+
+    /// Publishes events whose start times are all different, and in no order.
+    fn delay(&mut self, count: usize) {
+        let offset = |number: u64| number * 7919 % count as u64;
+        self.publish(count, |number, event| event.start = LATER.plus_millis(offset(number)));
+    }
+
+    fn attach(&mut self, events: u32) {
+        let who = (CONSUMER, ConsumerIdentity { client: 1, consumer: 1 });
+        let mode = Mode::Push { events, bytes: 1 << 30 };
+        self.dispatcher.attach(&self.facts, who, Attachment::Durable(PROXY), mode).unwrap();
+    }
+
+    fn start_early(&mut self, seq: Seq) {
+        let start = &mut self.facts.events[seq as usize - 1].start;
+        self.facts.started_early.push((seq, std::mem::replace(start, self.now)));
+    }
+}
+
+/// Runs a scenario at two sizes. A slice of a cleanup may come on top at the larger one.
+fn assert_no_cliff(scenario: impl Fn(usize) -> Run) {
+    let (small, large) = (scenario(SIZE).longest, scenario(10 * SIZE).longest);
+    assert!(large <= small + 2 * SLICE_STEPS, "a poll reads {small} records, and then {large}");
+}
+
+#[test]
+fn publishing_delayed_events_has_no_long_step() {
+    assert_no_cliff(|size| {
+        let mut run = Run::new(ProxyQos::default());
+        run.delay(size);
+        run
+    });
+}
+
+#[test]
+fn an_early_start_has_no_long_step() {
+    // So many are not remembered.
+    for count in [1, 101] {
+        assert_no_cliff(|size| {
+            let mut run = Run::new(ProxyQos::default());
+            run.attach(1000);
+            run.delay(size);
+            (7..7 + count).for_each(|seq| run.start_early(seq));
+            run.settle();
+            run.delivered.sort_unstable();
+            assert_eq!(run.delivered, Vec::from_iter(7..7 + count));
+            run
+        });
+    }
+}
+
+#[test]
+fn the_expiry_of_a_backlog_has_no_long_step() {
+    assert_no_cliff(|size| {
+        let mut run = Run::new(ProxyQos { timeout_ms: 1000, ..ProxyQos::default() });
+        run.publish(size, |_, _| {});
+        run.now = LATER;
+        run.settle();
+        assert!(run.facts.pending(PROXY).is_empty());
+        run
+    });
+}
+
+#[test]
+fn the_first_delivery_among_many_fair_keys_has_no_long_step() {
+    assert_no_cliff(|size| {
+        let mut run = Run::new(ProxyQos { fair_by_key: true, ..ProxyQos::default() });
+        run.publish(size, |number, event| event.order_key = OrderKey((number + 1) as _));
+        run.attach(10);
+        run.settle();
+        assert_eq!(run.delivered.len(), 10);
+        run
+    });
+}
+
+#[test]
+fn events_that_come_due_behind_many_due_ones_have_no_long_step() {
+    assert_no_cliff(|size| {
+        let mut run = Run::new(ProxyQos { order: Order::Priority, ..ProxyQos::default() });
+        run.attach(1);
+        run.delay(size);
+        for ms in (0..size as u64).step_by(1000) {
+            run.now = LATER.plus_millis(ms);
+            run.dispatcher.credit(CONSUMER, 1, 0).unwrap();
+            run.settle();
+        }
+        assert!(run.delivered.len() >= size / 1000);
+        run
+    });
+}
+
+#[test]
+fn a_cleanup_removes_settled_events_and_a_later_proxy_still_gets_them_in_order() {
+    let mut run = Run::new(ProxyQos { timeout_ms: 1, ..ProxyQos::default() });
+    run.now = LATER;
+    run.publish(10 * SIZE, |number, event| event.priority = 1 + i16::from(number == 5));
+    let index = &run.dispatcher.indexes[&CHANNEL];
+    assert!(index.marked(Order::Priority).count() < 5 * SIZE as u64);
+    run.facts.proxies.clear();
+    run.facts.add_proxy(ProxyId(2), ProxyQos { order: Order::Priority, ..ProxyQos::default() });
+    let who = (CONSUMER, ConsumerIdentity { client: 1, consumer: 1 });
+    let mode = Mode::Push { events: 3, bytes: 1 << 30 };
+    run.dispatcher.attach(&run.facts, who, Attachment::Durable(ProxyId(2)), mode).unwrap();
+    run.settle();
+    assert_eq!(run.delivered, [6, 1, 2]);
+}
