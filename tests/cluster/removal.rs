@@ -245,7 +245,7 @@ async fn a_replay_names_the_limits_and_filters_that_may_drop_events() {
             "{text}"
         );
     }
-    assert_eq!(must(&cluster, "dead ls default").await["ledger"]["replayed"], 0);
+    assert_eq!(must(&cluster, "dead ls default").await["letters"][0]["seq"], 1);
 }
 
 #[tokio::test]

@@ -272,8 +272,8 @@ impl StateView for FakeFacts {
     fn overflow(&self, channel: ChannelId) -> Option<(u64, Discard)> {
         let (max, policy) = self.max_queue_length;
         let slots = (1..self.end()).filter_map(|seq| self.slot(channel, seq));
-        let waited = slots.filter(|slot| slot.waiting > 0).count() as u64;
-        (max > 0).then_some((waited.saturating_sub(max), policy))
+        let waited = || slots.filter(|slot| slot.waiting > 0).count() as u64;
+        (max > 0).then(|| (waited().saturating_sub(max), policy))
     }
 
     fn is_pending(&self, proxy: ProxyId, seq: Seq) -> bool {
