@@ -18,6 +18,11 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     /// Completes after `duration`.
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + 'static;
 
+    /// Lets the other tasks run, and those that wait for sockets too. Where work takes no time, that is needless.
+    fn yield_now(&self) -> impl Future<Output = ()> + Send + 'static {
+        std::future::ready(())
+    }
+
     /// Monotonic time since an arbitrary fixed point.
     fn monotonic(&self) -> Duration;
 
@@ -63,6 +68,10 @@ impl Runtime for TokioRuntime {
 
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + 'static {
         tokio::time::sleep(duration)
+    }
+
+    fn yield_now(&self) -> impl Future<Output = ()> + Send + 'static {
+        tokio::task::yield_now()
     }
 
     fn monotonic(&self) -> Duration {

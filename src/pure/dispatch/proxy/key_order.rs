@@ -26,11 +26,12 @@ const FORGOTTEN_MAX: usize = 4096;
 /// The retries of one key may fill one in so many places of the window.
 const RETRY_SHARE: u32 = 4;
 
+/// The states are boxed, because the table moves all its entries in one step when it grows.
 #[allow(
     clippy::disallowed_types,
     reason = "never iterated, and asked several times for each event"
 )]
-type KeyStates = std::collections::HashMap<OrderKey, KeyState>;
+type KeyStates = std::collections::HashMap<OrderKey, Box<KeyState>>;
 
 /// What a proxy's QoS says about keys.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -201,7 +202,7 @@ impl KeyOrder {
     /// at the very front, a stream of new keys would starve the others.
     fn change(&mut self, key: OrderKey) -> &mut KeyState {
         let served = self.deliveries.saturating_sub(1);
-        let new = || KeyState { served, ..KeyState::default() };
+        let new = || Box::new(KeyState { served, ..KeyState::default() });
         let state = self.states.entry(key).or_insert_with(new);
         if !std::mem::replace(&mut state.has_changed, true) {
             self.changed.push(key);

@@ -157,6 +157,10 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
     async fn next_event(&mut self) -> Wakeup {
         let served = self.driver.as_ref().map(Driver::tenure);
         let wait = self.wait();
+        // The commit of one slice starts the next, and a thread that always has a task rarely reads its sockets.
+        if wait == Some(Duration::ZERO) {
+            self.env.yield_now().await;
+        }
         tokio::select! { biased;
             tenure = self.cluster.tenure_after(served) => Wakeup::Tenure(tenure),
             notice = self.urgent.recv() => notice.map_or(Wakeup::Stop, Wakeup::Urgent),
