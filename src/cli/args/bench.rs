@@ -9,7 +9,7 @@ use crate::types::Name;
 
 #[derive(Debug, Subcommand)]
 pub enum Bench {
-    /// Measure publish throughput: events per second that a majority has synced, and keeps
+    /// Measure publish throughput: events per second that a majority has synced and the channel keeps
     Publish(BenchPublish),
     /// Measure consume throughput: events per second delivered and acknowledged
     Consume(BenchConsume),
