@@ -52,8 +52,13 @@ def test_each_dead_letter_has_its_own_error(cluster: Cluster, client: Client, ch
 
 def test_a_long_reason_and_a_long_stack_trace_are_cut_with_a_mark() -> None:
     assert describe_error(ValueError("é" * 2000)) == "ValueError: " + "é" * 1011 + "…"
+
+    def fail() -> None:
+        raise ValueError
+
+    fail.__code__ = fail.__code__.replace(co_filename="é" * 3000)
     try:
-        exec(compile("raise ValueError", "é" * 3000, "exec"))
+        fail()
     except ValueError as error:
         trace = stack_trace(error)
     assert trace == "…\nValueError"
