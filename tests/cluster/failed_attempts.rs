@@ -58,7 +58,7 @@ async fn http_marks_suspects_and_dead_letters_have_the_last_reason() {
     assert_eq!(post(&cluster, "settle", nack).await.get("warnings"), None);
     cluster.lines(&["nack", "default", "w", &tokens[1], "--reason", "no stock"]).await;
     cluster.lines(&["sub", "default", "--name", "w", "--max", "1", "--exec", "exit 3"]).await;
-    let cut = "é".repeat(114);
+    let cut = "é".repeat(112) + "…";
     let expected =
         [cut.as_str(), "no stock", "the lease expired", "the command failed (exit status: 3)"];
     assert_eq!(

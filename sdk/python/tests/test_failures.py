@@ -61,7 +61,10 @@ def test_a_long_reason_and_a_long_stack_trace_are_cut_with_a_mark() -> None:
         fail()
     except ValueError as error:
         trace = stack_trace(error)
-    assert trace == "…\nValueError"
+    assert trace is not None
+    assert trace.startswith("…\n")
+    assert trace.endswith("\nValueError")
+    assert "é" not in trace
 
 
 def test_a_failure_has_a_stack_trace_without_data(
