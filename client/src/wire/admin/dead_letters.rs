@@ -44,6 +44,7 @@ pub struct DeadLetterFilter {
     /// Only those whose reason contains this text. It needs the right `consume`.
     pub reason: Option<String>,
     /// Whether the caller does without the count of all matches.
+    #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub skips_count: bool,
 }
@@ -55,6 +56,7 @@ impl DeadLetterFilter {
     }
 
     /// The same filter for a page whose `matched` is not needed. Counting visits all letters.
+    #[doc(hidden)]
     pub fn without_count(&self) -> DeadLetterFilter {
         DeadLetterFilter { skips_count: true, ..self.clone() }
     }
@@ -69,7 +71,7 @@ impl DeadLetterFilter {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct DeadLettersFound {
-    /// How many match, on all pages. It may be 0 if the filter has `skips_count`.
+    /// How many match, on all pages.
     pub matched: u64,
     #[serde(flatten)]
     pub list: DeadLetterList,

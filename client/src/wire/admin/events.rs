@@ -24,6 +24,7 @@ pub struct EventQuery {
     pub max: Option<u64>,
     /// A page reads no further than the event that brings it to this many bytes. `None` means the
     /// server's own limit, and a leader of protocol 18 knows no other.
+    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub page_bytes: Option<u64>,
     /// Only events whose type matches one of these patterns; empty means all.

@@ -21,7 +21,7 @@ pub struct ProxyBacklog {
 }
 
 /// The result of `backlogs`.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BacklogList {
     /// The backlogs by the name of their proxy.
@@ -33,12 +33,14 @@ pub struct BacklogList {
     #[serde(default)]
     pub queue: Option<QueueResults>,
     /// The proxy that the request has named, if any. Absent in the answer of release 0.6.0.
+    #[doc(hidden)]
     #[serde(default)]
     pub named: Option<Box<NamedProxy>>,
 }
 
 /// What the reports of a whole channel say about one of its proxies.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedProxy {
     /// Its ledger and settings.
     pub report: ProxyReport,

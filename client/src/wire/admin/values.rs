@@ -328,7 +328,7 @@ pub struct LaneReport {
 /// A durable proxy with its ledger, in which `offered` is the sum of all outcomes and `pending`.
 ///
 /// Fields marked "leader only" are not replicated, and are zero or empty in answers of other nodes.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ProxyReport {
     pub id: ProxyId,
