@@ -249,6 +249,16 @@ async fn a_replay_names_the_limits_and_filters_that_may_drop_events() {
 }
 
 #[tokio::test]
+async fn a_replay_whose_letters_cannot_be_counted_is_an_error_and_not_free_of_warnings() {
+    let cluster = cluster(1, &[]).await;
+    must(&cluster, "proxy create default p --qos max_events_per_consumer=2").await;
+    let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
+    let dry_run = json!({"proxy": "nobody", "to_all": true, "dry_run": true});
+    let answer = http.json("POST", "/v1/channels/default/dead-letters/replay", dry_run).await;
+    assert!(answer.json(404).to_string().contains("unknown_proxy"));
+}
+
+#[tokio::test]
 async fn the_removal_of_a_channel_names_the_bridge_that_imports_into_it() {
     let cluster = cluster(1, &[]).await;
     must(&cluster, "channel create c").await;

@@ -274,6 +274,12 @@ impl ChannelQos {
         }
     }
 
+    /// The number of pending events beyond which the channel discards some; 0 means that it never does.
+    #[doc(hidden)]
+    pub fn discard_limit(&self) -> u64 {
+        if self.reject_new_events { 0 } else { self.max_queue_length }
+    }
+
     /// Resolves the properties set on a channel.
     pub fn new(channel: &Qos) -> ChannelQos {
         ChannelQos::with_defaults(channel, &Qos::default())

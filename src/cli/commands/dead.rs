@@ -61,7 +61,7 @@ async fn confirm_replay(
 ) -> Result<(), Failure> {
     let named: SeqRanges = selection.letters.iter().copied().collect();
     let which = (&selection.matching.filter(), Some(named.count()).filter(|count| *count > 0));
-    let warnings = replay_warnings(admin, &selection.channel, which, to_all).await;
+    let warnings = replay_warnings(admin, &selection.channel, which, to_all).await?;
     warnings.iter().for_each(|(message, hint)| output::warn(message, hint));
     if !warnings.is_empty() && confirm::is_wanted(yes) {
         confirm::ask("Replay the dead letters all the same?", "nothing was replayed").await?;
@@ -155,10 +155,9 @@ fn table(answer: &Answer<IdentifiedLetters>) -> String {
     add_identities(&mut table, letters.iter().map(|letter| &letter.identity));
     let (shown, kept) = (output::count(letters.len() as u64), output::count(ledger.kept));
     let dead = &ledger.dead_channel;
-    let matched = match answer.value.matched {
-        all if all == ledger.kept => String::new(),
-        some => format!(" ({} selected)", output::count(some)),
-    };
+    let selected = answer.value.matched.filter(|matched| *matched != ledger.kept);
+    let matched =
+        selected.map(|some| format!(" ({} selected)", output::count(some))).unwrap_or_default();
     format!("{table}\n{shown} of {kept} dead letters in {dead}{matched}{}", removed_text(answer))
 }
 

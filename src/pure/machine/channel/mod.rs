@@ -616,7 +616,7 @@ impl Channel {
 
     /// The number of pending events beyond which it discards some, or 0 if it never does.
     pub(in crate::machine) fn discard_limit(&self) -> u64 {
-        if self.admission.reject_new_events { 0 } else { self.admission.max_queue_length }
+        self.admission.discard_limit()
     }
 
     /// The oldest dead letters, as far as there are more than may be kept.

@@ -15,8 +15,9 @@ use crate::wire::admin::{
 /// Dead letters, oldest first.
 #[derive(Serialize, ToSchema)]
 pub struct IdentifiedLetters {
-    /// How many dead letters match, on all pages.
-    pub matched: u64,
+    /// How many dead letters match, on all pages. Absent if the request has `count=false`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub matched: Option<u64>,
     #[serde(flatten)]
     pub ledger: DeadLetterLedger,
     pub letters: Vec<IdentifiedLetter>,
@@ -51,6 +52,7 @@ pub async fn identify_letters(
         identity: identities.remove(&letter.seq).unwrap_or_default(),
         letter,
     });
-    let value = IdentifiedLetters { matched: value.matched, ledger, letters: letters.collect() };
+    let value =
+        IdentifiedLetters { matched: Some(value.matched), ledger, letters: letters.collect() };
     Ok(Answer { answered_by, role, tenure, applied, linearizable, stale_ms, value })
 }

@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use super::find_letters;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
-use crate::types::limits::DEAD_LETTER_SUFFIX;
-use crate::types::{Name, QosKey, Side, advice};
-use crate::wire::admin::{ChannelReport, DeadLetterFilter};
+use crate::types::{ChannelQos, Code, Name, ProxyQos, QosKey, Side, advice};
+use crate::wire::admin::DeadLetterFilter;
 
 /// Messages with their hints, for a replay of the letters that match, or of at most `named` of them. A caller
 /// that may not see the channel gets none.
@@ -16,58 +15,55 @@ pub async fn replay_warnings(
     channel: &Name,
     (filter, named): (&DeadLetterFilter, Option<u64>),
     to_all: bool,
-) -> Vec<(String, String)> {
-    let origin = channel.as_str().strip_suffix(DEAD_LETTER_SUFFIX).map(Name::new);
-    let origin = origin.and_then(Result::ok).unwrap_or_else(|| channel.clone());
+) -> Result<Vec<(String, String)>, AdminError> {
+    let origin = channel.without_dead_letter();
+    let report = match admin.channel(&origin).await {
+        // Dead letters outlast their channel, and have rights of their own.
+        Err(AdminError::Refused(why))
+            if matches!(why.code, Code::UnknownChannel | Code::NotAllowed) =>
+        {
+            return Ok(Vec::new());
+        }
+        answer => answer?.value,
+    };
     let count = async |filter: &DeadLetterFilter| {
         let matched = find_letters(admin, channel, filter, 0, 1).await?.value.matched;
         Ok::<_, AdminError>(named.map_or(matched, |named| named.min(matched)))
     };
-    let warnings = async {
-        let report = admin.channel(&origin).await?.value;
-        let filters = admin.filters(&origin).await?.value.proxies.into_iter();
-        let filters = filters.filter(|of| of.filter.is_some() || of.admin_filter.is_some());
-        let has_filter: BTreeSet<Name> = filters.map(|of| of.name).collect();
-        let mut warnings = Vec::new();
-        if let Some(limit) = discard_limit(&report) {
-            let pending = report.proxies.iter().map(|proxy| proxy.pending).sum::<u64>();
-            let (whose, events) = (format!("channel '{origin}'"), count(filter).await?);
-            warnings.extend(excess(&whose, QosKey::MAX_QUEUE_LENGTH, limit, pending, events));
+    let filters = admin.filters(&origin).await?.value.proxies.into_iter();
+    let filters = filters.filter(|of| of.filter.is_some() || of.admin_filter.is_some());
+    let has_filter: BTreeSet<Name> = filters.map(|of| of.name).collect();
+    let mut warnings = Vec::new();
+    if let limit @ 1.. = ChannelQos::new(&report.qos).discard_limit() {
+        let pending = report.proxies.iter().map(|proxy| proxy.pending).sum::<u64>();
+        let (whose, events) = (format!("channel '{origin}'"), count(filter).await?);
+        warnings.extend(excess(&whose, QosKey::MAX_QUEUE_LENGTH, limit, pending, events));
+    }
+    for proxy in &report.proxies {
+        let Some(group) = report.admin(Side::Consumer, &proxy.admin) else { continue };
+        let limit = ProxyQos::new(&proxy.qos, &group.qos, &report.qos).max_events;
+        let selects = has_filter.contains(&proxy.name)
+            || proxy.types.has_patterns()
+            || group.types.has_patterns();
+        let is_other = !to_all && filter.proxy.as_ref().is_some_and(|name| *name != proxy.name);
+        if is_other || (limit == 0 && !selects) {
+            continue;
         }
-        for proxy in &report.proxies {
-            let Some(group) = report.admin(Side::Consumer, &proxy.admin) else { continue };
-            let key = QosKey::MAX_EVENTS_PER_CONSUMER;
-            let limit = key.resolve(&[&proxy.qos, &group.qos, &report.qos]).unsigned_abs();
-            let selects = has_filter.contains(&proxy.name)
-                || proxy.types.has_patterns()
-                || group.types.has_patterns();
-            let is_other = !to_all && filter.proxy.as_ref().is_some_and(|name| *name != proxy.name);
-            if is_other || (limit == 0 && !selects) {
-                continue;
-            }
-            let own = DeadLetterFilter::new(Some(proxy.name.clone()), filter.reason.clone());
-            let events = count(if to_all { filter } else { &own }).await?;
-            let whose = format!("proxy '{}' of channel '{origin}'", proxy.name);
-            warnings.extend(excess(&whose, key, limit, proxy.pending, events));
-            // With `to_all`, other proxies are expected to take only what they select.
-            if selects && events > 0 && (!to_all || count(&own).await? > 0) {
-                let message = format!(
-                    "{whose} drops the replayed events that do not pass its present filter and types"
-                );
-                let list = advice!(dead_ls, origin);
-                warnings
-                    .push((message, format!("if those have changed, compare them with {list}")));
-            }
+        let own = DeadLetterFilter::new(Some(proxy.name.clone()), filter.reason.clone());
+        let events = count(if to_all { filter } else { &own }).await?;
+        let whose = format!("proxy '{}' of channel '{origin}'", proxy.name);
+        let key = QosKey::MAX_EVENTS_PER_CONSUMER;
+        warnings.extend(excess(&whose, key, limit, proxy.pending, events));
+        // With `to_all`, other proxies are expected to take only what they select.
+        if selects && events > 0 && (!to_all || count(&own).await? > 0) {
+            let message = format!(
+                "{whose} drops the replayed events that do not pass its present filter and types"
+            );
+            let list = advice!(dead_ls, origin);
+            warnings.push((message, format!("if those have changed, compare them with {list}")));
         }
-        Ok::<_, AdminError>(warnings)
-    };
-    warnings.await.unwrap_or_default()
-}
-
-/// The number of pending events beyond which the channel discards.
-fn discard_limit(report: &ChannelReport) -> Option<u64> {
-    let value = |key: QosKey| key.resolve(&[&report.qos]).unsigned_abs();
-    Some(value(QosKey::MAX_QUEUE_LENGTH)).filter(|_| value(QosKey::REJECT_NEW_EVENTS) == 0)
+    }
+    Ok(warnings)
 }
 
 /// Warns if `events` more pass a limit, of which 0 means none.

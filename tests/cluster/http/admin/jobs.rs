@@ -249,6 +249,18 @@ async fn a_replay_leaves_the_dead_letters_after_through() {
 }
 
 #[tokio::test]
+async fn a_page_of_dead_letters_can_do_without_the_count() {
+    let (cluster, http, _) = with_jobs(1).await;
+    must(&cluster, "proxy create default x --from all").await;
+    must(&cluster, "jobs give-up default x 1 2").await;
+    let path = "/v1/channels/default/dead-letters?proxy=x&from=2";
+    let counted = http.get(path).await.json(200);
+    let page = http.get(&format!("{path}&count=false")).await.json(200);
+    assert_eq!((counted["matched"].as_u64(), page.get("matched")), (Some(2), None));
+    assert_eq!(page["letters"][0]["seq"], 2);
+}
+
+#[tokio::test]
 async fn dead_letters_are_selected_limited_and_followed_to_their_replays() {
     let (cluster, http, _) = with_jobs(1).await;
     must(&cluster, "proxy create default x --from all").await;

@@ -47,6 +47,8 @@ struct PageQuery {
     proxy: Option<Name>,
     /// Only those whose reason contains this text. It needs the right `consume`.
     reason: Option<String>,
+    /// With `false`, the answer has no `matched`. Give that for later pages, because the count visits all letters.
+    count: Option<bool>,
 }
 
 /// Dead letters, oldest first.
@@ -71,9 +73,11 @@ async fn list_dead_letters(
     if max == 0 {
         return Err(ApiError::malformed("max must be at least 1"));
     }
-    let filter = DeadLetterFilter::new(query.proxy, query.reason);
+    let mut filter = DeadLetterFilter::new(query.proxy, query.reason);
+    filter.skips_count = query.count == Some(false);
     let found = find_letters(&caller.admin(), &channel, &filter, from, max as u32).await?;
-    let (head, list) = split(identify_letters(&caller.admin(), found).await?);
+    let (head, mut list) = split(identify_letters(&caller.admin(), found).await?);
+    list.matched = list.matched.filter(|_| !filter.skips_count);
     let next = list.letters.get(max as usize - 1).map(|last| last.letter.seq + 1);
     ok(&with(&head, warnings.about(DeadLetterPage { list, next })))
 }
@@ -163,7 +167,7 @@ async fn replay_dead_letters(
     let filter = DeadLetterFilter::new(body.proxy, body.reason);
     let (admin, mut outlook) = (caller.admin(), Outlook::from(Forecast::default()));
     let named = body.seqs.as_ref().map(|seqs| seqs.len() as u64);
-    outlook.warnings.add_all(replay_warnings(&admin, &channel, (&filter, named), to_all).await);
+    outlook.warnings.add_all(replay_warnings(&admin, &channel, (&filter, named), to_all).await?);
     if body.dry_run == Some(true) {
         return outlook.dry_run();
     }
