@@ -2,18 +2,16 @@
 
 use serde::Serialize;
 
-use super::{duration_text, state, target};
+use super::{duration_text, target};
 use crate::args::{Common, ProxyName};
-use crate::commands::filter::report::{error_line, filter_lines, proxy_fields};
+use crate::commands::filter::report::{error_line, filter_lines};
 use crate::commands::qos::values;
 use crate::commands::webhook::report as webhooks;
-use crate::server::reports::FilterFields;
+use crate::server::reports::{FilterFields, OneProxy, one_proxy, state_text};
 use crate::support::exit::Failure;
 use crate::support::{connect, output};
-use crate::types::{
-    Code, Name, OnFilterError, PropertyValues, QosKey, QosSource, Rejection, Subscription,
-};
-use crate::wire::admin::{ProxyBacklog, ProxyReport, WebhookReport};
+use crate::types::{Name, OnFilterError, PropertyValues, QosKey, QosSource, Subscription};
+use crate::wire::admin::{NamedProxy, ProxyBacklog, ProxyReport, WebhookReport};
 
 /// The output of `proxy show`: the proxy and its effective QoS.
 #[derive(Serialize)]
@@ -40,22 +38,12 @@ struct ProxyDetail {
 pub async fn show(common: &Common, of: &ProxyName) -> Result<(), Failure> {
     let admin_client = connect::admin(common)?;
     let properties = admin_client.qos_values(&target(of)).await?.value.properties;
-    let channel = admin_client.channel(&of.channel).await?.value;
-    let Some(proxy) = channel.proxies.iter().find(|proxy| proxy.name == of.name).cloned() else {
-        let message = format!("channel '{}' has no proxy '{}' any more", of.channel, of.name);
-        return Err(Rejection::new(Code::UnknownProxy, message).into());
-    };
-    let state = state(&channel, &proxy);
-    let admin = channel.admins.iter().find(|admin| admin.name == proxy.admin);
-    let admin_types = admin.map(|admin| admin.types.clone()).unwrap_or_default();
-    let (name, best_effort) = (of.channel.clone(), channel.best_effort);
-    let filters = proxy_fields(&admin_client.filters(&of.channel).await?.value, &of.name);
-    let of_channel = webhooks::lookup(&admin_client, &of.channel).await?;
-    let webhook = webhooks::find(&of_channel, &of.name).cloned();
-    let mut list = admin_client.backlogs(&of.channel, Some(of.name.clone())).await?.value;
-    let backlog = list.backlogs.remove(&of.name);
+    let OneProxy { named, filters, backlog, .. } =
+        one_proxy(&admin_client, &of.channel, &of.name).await?.value;
+    let NamedProxy { report: proxy, best_effort, admin_suspended, admin_types, webhook } = named;
+    let state = state_text(proxy.suspended, admin_suspended);
     let shown = ProxyDetail {
-        channel: name,
+        channel: of.channel.clone(),
         best_effort,
         proxy,
         state,

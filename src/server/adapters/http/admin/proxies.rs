@@ -20,7 +20,7 @@ use crate::client::AdminError;
 use crate::core::filter::with_existing_text;
 use crate::support::actions;
 use crate::support::reports::{
-    FilterFields, other_qos, other_subscription, start_warnings, state_text,
+    FilterFields, OneProxy, one_proxy, other_qos, other_subscription, start_warnings, state_text,
 };
 use crate::types::{
     Code, Level, Name, PropertyValues, ProxyActivity, Qos, QosKey, Rejection, Side, Start,
@@ -91,29 +91,6 @@ async fn views(admin: &Admin, channel: Name) -> Result<Answer<ProxyViews>, Admin
     Ok(with(&head, ProxyViews { channel, best_effort, proxies }))
 }
 
-/// Like [`views`], but it may have no other proxy than this one.
-async fn views_with(
-    admin: &Admin,
-    channel: Name,
-    name: &Name,
-) -> Result<Answer<ProxyViews>, AdminError> {
-    let (head, list) = split(admin.backlogs(&channel, Some(name.clone())).await?);
-    // A leader of release 0.6.0 reports only whole channels.
-    let Some(named) = list.named else { return views(admin, channel).await };
-    let NamedProxy { report, best_effort, admin_suspended, admin_types, webhook } = *named;
-    let filters = admin.proxy_filters(&channel, name).await?.value;
-    let view = ProxyView {
-        state: state_text(report.suspended, admin_suspended),
-        admin_types,
-        filters: filters.proxy(name).map(FilterFields::of).unwrap_or_default(),
-        webhook,
-        backlog: list.backlogs.get(name).copied(),
-        activity: list.activities.get(name).copied(),
-        proxy: report,
-    };
-    Ok(with(&head, ProxyViews { channel, best_effort, proxies: vec![view] }))
-}
-
 /// List the durable proxies of a channel
 #[utoipa::path(get, path = "/v1/channels/{channel}/proxies", tag = "proxies",
     responses((status = 200, description = "The proxies.", body = Answer<ProxyViews>)))]
@@ -139,12 +116,11 @@ async fn get_proxy(caller: Caller, Path((channel, name)): Path<(Name, Name)>) ->
     let admin = caller.admin();
     let target = Target::Proxy { channel: channel.clone(), proxy: name.clone() };
     let properties = admin.qos_values(&target).await?.value.properties;
-    let (head, ProxyViews { channel, best_effort, proxies }) =
-        split(views_with(&admin, channel, &name).await?);
-    let view = proxies.into_iter().find(|view| view.proxy.name == name).ok_or_else(|| {
-        let message = format!("channel '{channel}' has no proxy '{name}' any more");
-        Rejection::new(Code::UnknownProxy, message)
-    })?;
+    let (head, OneProxy { named, filters, backlog, activity }) =
+        split(one_proxy(&admin, &channel, &name).await?);
+    let NamedProxy { report: proxy, best_effort, admin_suspended, admin_types, webhook } = named;
+    let state = state_text(proxy.suspended, admin_suspended);
+    let view = ProxyView { proxy, state, admin_types, filters, webhook, backlog, activity };
     ok(&with(&head, ProxyDetail { channel, best_effort, view, properties }))
 }
 
