@@ -75,6 +75,8 @@ pub struct Machine {
     pub(super) names: BTreeMap<Name, ChannelId>,
     /// Best-effort channels, whose events stay in the leader's memory; derived.
     pub(super) best_effort: BTreeSet<ChannelId>,
+    /// The channels whose keys are indexed; derived.
+    pub(super) with_key_index: BTreeSet<ChannelId>,
     /// Not replicated: whether this is the leader's machine for best-effort events.
     pub(super) is_transient: bool,
     /// Not replicated: [`super::SEQUENCE_BLOCK`], except in tests.
@@ -132,6 +134,7 @@ impl Machine {
             with_spent_jobs: BTreeSet::new(),
             names: BTreeMap::new(),
             best_effort: BTreeSet::new(),
+            with_key_index: BTreeSet::new(),
             is_transient: false,
             is_redefining: false,
             sequence_block: super::SEQUENCE_BLOCK,
@@ -344,6 +347,11 @@ impl Machine {
     /// Takes the channels that the last apply changed.
     pub fn take_touched(&mut self) -> BTreeSet<ChannelId> {
         std::mem::take(&mut self.touched)
+    }
+
+    /// The channels whose keys are indexed.
+    pub fn channels_with_key_index(&self) -> impl Iterator<Item = &Channel> {
+        self.with_key_index.iter().filter_map(|id| self.channel(*id))
     }
 
     /// Hash of the whole state, equal on all replicas that applied the same entries. Costs some

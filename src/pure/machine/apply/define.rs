@@ -117,6 +117,7 @@ impl Machine {
             self.names.remove(channel.name());
         }
         self.best_effort.remove(&id);
+        self.with_key_index.remove(&id);
         self.forget_stack_traces(id);
         self.cancelled_jobs.retain(|(channel, _), _| *channel != id);
         self.schedules_mut().retain(|(channel, _), _| *channel != id);

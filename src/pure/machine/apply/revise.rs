@@ -86,6 +86,10 @@ impl Machine {
         if channel.admission != admission {
             Arc::make_mut(channel).admission = admission;
         }
+        match channel.indexes_keys() {
+            true => self.with_key_index.insert(id),
+            false => self.with_key_index.remove(&id),
+        };
         match admission.best_effort {
             true => self.best_effort.insert(id),
             false => self.best_effort.remove(&id),

@@ -1,13 +1,13 @@
 //! The part of the state that a change concerns, so that its trial costs the same in a cluster of any size.
 //!
 //! A channel is tied to its dead-letter channel, and to all that share a quota with it. Bridges, users and the
-//! definitions of quotas are in every excerpt. A command that is not listed here is tried on the whole state.
+//! definitions of quotas and schedules are in every excerpt. A command that is not listed here is tried on the whole state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::causes::{Subject, subjects};
-use crate::machine::{Channel, Command, Machine};
-use crate::types::ChannelId;
+use crate::machine::{Channel, Command, Machine, Proxy, QuotaAccount, Removed};
+use crate::types::{BridgeId, ChannelId, Name, QuotaSpec, Right};
 
 /// An excerpt may always have so many channels. A larger one has at most a quarter of all, because a clone is
 /// then as quick.
@@ -20,16 +20,21 @@ impl Machine {
         if !self.has_reached(command.level()) {
             return None;
         }
-        let letter_target = match command {
+        let subject = || subjects(self, command).first().and_then(Subject::channel);
+        let named = match command {
             Command::CreateProxy { channel, name, qos, .. } => {
                 if self.channel(*channel)?.proxy(name).is_some() {
                     // It is only compared with the request.
                     return Some([*channel].into());
                 }
-                qos.dead_letter_channel()
+                [vec![*channel], self.ids_of(qos.dead_letter_channel())].concat()
             }
-            Command::SetDeadLetterChannel { channel, .. } => Some(channel),
-            Command::CreateAdmin { channel, .. } => return self.tied_to(vec![*channel]),
+            Command::SetDeadLetterChannel { channel, .. } => {
+                [vec![subject()?], self.ids_of([channel])].concat()
+            }
+            Command::CreateAdmin { channel, .. } | Command::RemoveSchedule { channel, .. } => {
+                vec![*channel]
+            }
             Command::SetQos { .. }
             | Command::ChangeQos { .. }
             | Command::SetFilter { .. }
@@ -37,12 +42,60 @@ impl Machine {
             | Command::Seek { .. }
             | Command::DeleteProxy { .. }
             | Command::DeleteAdmin { .. }
-            | Command::DeleteChannel { .. } => None,
-            _ => return None,
+            | Command::DeleteChannel { .. } => vec![subject()?],
+            // The refusal of one schedule too many names the channel that has the most.
+            Command::SetSchedule { channel, .. }
+            | Command::SetScheduleWithDeadline { channel, .. } => {
+                self.schedules.keys().map(|(id, _)| *id).chain([*channel]).collect()
+            }
+            Command::SetQuota { name, spec } => self.under_quota(name, spec),
+            Command::RemoveQuota { .. } => Vec::new(),
+            Command::DefineBridge { wish, .. } => {
+                self.ids_of(wish.legs.iter().map(|leg| &leg.local))
+            }
+            Command::UpdateBridge { bridge, update } => {
+                let ends =
+                    update.legs.iter().map(|leg| [Some(&leg.source), leg.destination.as_ref()]);
+                [self.of_bridge(*bridge), self.ids_of(ends.flatten().flatten())].concat()
+            }
+            Command::DeleteBridge { bridge } => self.of_bridge(*bridge),
+            other => match other.facts().removes? {
+                (_, Removed::Rights(user)) => self.with_routes_of(user),
+                _ => return None,
+            },
         };
-        let mut named = vec![subjects(self, command).first().and_then(Subject::channel)?];
-        named.extend(letter_target.and_then(|name| self.names.get(name)));
         self.tied_to(named)
+    }
+
+    /// Those of these channels that exist.
+    fn ids_of<'a>(&self, names: impl IntoIterator<Item = &'a Name>) -> Vec<ChannelId> {
+        names.into_iter().filter_map(|name| self.names.get(name).copied()).collect()
+    }
+
+    /// The channels that a quota covers now, or with a new definition.
+    fn under_quota(&self, name: &Name, new: &QuotaSpec) -> Vec<ChannelId> {
+        let old = self.quota_account(name).into_iter().flat_map(QuotaAccount::channels);
+        let new = self.names.iter().filter(|(channel, _)| new.covers(channel));
+        old.chain(new.map(|(_, id)| *id)).collect()
+    }
+
+    /// The local channels of a bridge's legs.
+    fn of_bridge(&self, id: BridgeId) -> Vec<ChannelId> {
+        let bridge = self.bridges().filter(|bridge| bridge.id() == id);
+        self.ids_of(bridge.flat_map(|bridge| &bridge.spec().legs).map(|leg| &leg.local))
+    }
+
+    /// The channels with a webhook of a user, or with a route or a schedule that it could have set.
+    fn with_routes_of(&self, name: &Name) -> Vec<ChannelId> {
+        let Some(user) = self.user(name) else { return Vec::new() };
+        let owned = self.webhooks().filter(|(_, webhook)| webhook.owner == *name);
+        let may_publish = |channel: &Name| user.rights.allow(Right::Publish, channel);
+        let routed = self
+            .all_proxies()
+            .filter(|proxy| proxy.qos().dead_letter_channel().is_some_and(may_publish));
+        let scheduled = self.schedules().filter(|(channel, ..)| may_publish(channel.name()));
+        let proxies = owned.map(|(proxy, _)| proxy).chain(routed);
+        proxies.map(Proxy::channel).chain(scheduled.map(|(channel, ..)| channel.id())).collect()
     }
 
     /// Whether any channel that a command concerns has `loss_protection`.
@@ -117,6 +170,7 @@ impl Machine {
             restricted_lanes: entries(&self.restricted_lanes, lanes.keys()),
             erasures: entries(&self.erasures, names.keys()),
             best_effort: ids.intersection(&self.best_effort).copied().collect(),
+            with_key_index: ids.intersection(&self.with_key_index).copied().collect(),
             channels,
             proxies,
             lanes,

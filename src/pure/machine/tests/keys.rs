@@ -9,8 +9,8 @@ use super::quotas::limit_bytes;
 use super::stored::sample;
 use super::subjects::{CHANNEL, channel, configure, event, next_publish, publish, world_with};
 use crate::machine::{
-    Batch, Command, Expectation, Machine, Publish, Reply, SubjectKey, Transact, TransactionId,
-    TransactionResult,
+    Batch, Command, Expectation, Machine, Publish, Reply, SubjectKey, Target, Transact,
+    TransactionId, TransactionResult,
 };
 use crate::types::unstable::FOREVER;
 use crate::types::{
@@ -254,4 +254,16 @@ fn the_stored_entry_and_snapshot_with_an_erasure_are_read() {
             && channel(&world).indexes_keys()
             && !channel(&world).has_payload(1)
     );
+}
+
+#[test]
+fn the_channels_with_an_index_of_keys_follow_the_property_and_a_snapshot() {
+    let indexed =
+        |machine: &Machine| Vec::from_iter(machine.channels_with_key_index().map(|of| of.id()));
+    let mut world = world_with(&[(QosKey::INDEX_KEYS, 1), (QosKey::RETENTION, FOREVER)]);
+    assert_eq!(indexed(&world.machine), [CHANNEL]);
+    assert_eq!(indexed(&Machine::decode(&world.machine.encode()).unwrap()), [CHANNEL]);
+    let settings = vec![(QosKey::INDEX_KEYS, None)];
+    world.apply(Command::ChangeQos { target: Target::Channel(CHANNEL), settings }).unwrap();
+    assert_eq!(indexed(&world.machine), []);
 }

@@ -6,11 +6,13 @@ use super::quotas::limit_bytes;
 use super::stored::sample;
 use super::subjects::{CHANNEL, add_proxy, event, publish, world_with};
 use crate::machine::{
-    Batch, Command, Machine, Redefinition, Reply, RightsChange, Settle, SettlePart, Target, Trial,
+    Batch, Command, Machine, Redefinition, Reply, RightsChange, ScheduleDefinition, Settle,
+    SettlePart, Target, Trial,
 };
 use crate::types::{
-    ChannelId, Code, LossKind, Name, Outcome, ProxyId, Qos, QosKey, QuotaSpec, Right, Rights,
-    SeqRange, SeqRanges, Start, Subscription, Tenure, Timestamp, TokenDigest,
+    BridgeSpec, ChannelId, Code, Direction, Leg, LossKind, Name, Outcome, ProxyId, Qos, QosKey,
+    QuotaSpec, Right, Rights, SeqRange, SeqRanges, Start, Subscription, Tenure, Timestamp,
+    TokenDigest,
 };
 
 fn name(text: &str) -> Name {
@@ -89,7 +91,9 @@ fn a_trial_copies_only_the_channels_that_quotas_tie_to_the_changed_one() {
     world.apply(limit_bytes("near", "c*", 1 << 20)).unwrap();
     world.apply(limit_bytes("far", "cousin,second", 1 << 20)).unwrap();
     assert_eq!(copied(&world, &change).as_deref(), Some("c cousin second"));
-    assert_eq!(copied(&world, &limit_bytes("near", "c*", 1)), None);
+    let narrower = limit_bytes("near", "unrelated", 1);
+    assert_eq!(copied(&world, &narrower).as_deref(), Some("c cousin second unrelated"));
+    assert_eq!(copied(&world, &limit_bytes("new", "unrelated", 1)).as_deref(), Some("unrelated"));
 
     let existing = Command::CreateProxy {
         channel: CHANNEL,
@@ -100,6 +104,56 @@ fn a_trial_copies_only_the_channels_that_quotas_tie_to_the_changed_one() {
         types: Subscription::default(),
     };
     assert_eq!(copied(&world, &existing).as_deref(), Some("c"));
+}
+
+#[test]
+fn changes_of_users_schedules_and_bridges_are_tried_only_on_their_channels() {
+    let mut world = with_backlog();
+    let definition = Box::new(ScheduleDefinition {
+        expression: "@daily".into(),
+        zone: "UTC".into(),
+        no_overlap: false,
+        template: vec![7].into(),
+    });
+    let schedule = Command::SetSchedule {
+        channel: CHANNEL,
+        name: name("s"),
+        definition,
+        next: Timestamp(1),
+        overdue: None,
+    };
+    let mut rights = Rights::default();
+    (rights.manage, rights.publish) = ("*".parse().unwrap(), "*".parse().unwrap());
+    let types = Subscription::default();
+    let leg = Leg { way: Direction::Export, local: name("c"), remote: name("c"), types };
+    let servers = vec!["127.0.0.1:1".into()];
+    let wish = BridgeSpec { servers, legs: vec![leg], ..BridgeSpec::default() };
+    for command in [
+        Command::BeginProtocol19,
+        Command::CreateChannel { name: name("unrelated"), qos: Qos::default() },
+        Command::AddUser { name: name("u"), rights, token: TokenDigest::of_new_user([7; 32]).1 },
+        Command::DefineBridge { name: name("b"), wish },
+        schedule.clone(),
+    ] {
+        world.apply(command).unwrap();
+    }
+    publish(&mut world, &[event("a", 0)]);
+    let (machine, bridge) = (&world.machine, world.machine.bridge(&name("b")).unwrap().id());
+    for (command, losses) in [
+        (Command::RemoveUser { name: name("u") }, 1),
+        (Command::DeleteBridge { bridge }, 1),
+        (schedule, 0),
+    ] {
+        let concerned = machine.channels_concerned(&command).unwrap();
+        assert_eq!(concerned, [CHANNEL].into(), "{command:?}");
+        let [whole, excerpt] = [machine.clone(), machine.excerpt(&concerned)].map(|copy| {
+            let mut trial = Trial::new(copy, None, Timestamp(0));
+            trial.apply(0, &command).unwrap();
+            trial.finish()
+        });
+        assert_eq!(format!("{excerpt:?}"), format!("{whole:?}"));
+        assert_eq!(excerpt.forecast.losses.len(), losses, "{excerpt:?}");
+    }
 }
 
 #[test]

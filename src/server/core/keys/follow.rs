@@ -72,7 +72,7 @@ impl<S: Source> Keys<S> {
         let index = &self.index;
         self.open_store().await?;
         let indexed = |machine: &Machine| {
-            let channels = machine.channels().filter(|channel| channel.indexes_keys());
+            let channels = machine.channels_with_key_index();
             (machine.applied(), BTreeSet::from_iter(channels.map(Channel::id)))
         };
         let (applied, channels) = self.source.read(indexed);

@@ -174,7 +174,7 @@ impl<S: Source> Keys<S> {
                 obstacle: (state.stalls.get(&channel.id()).map(|why| why.message.clone()))
                     .or_else(|| lacks_room.then(|| "it waits for free disk space".into())),
             };
-            machine.channels().filter(|channel| channel.indexes_keys()).map(describe).collect()
+            machine.channels_with_key_index().map(describe).collect()
         })
     }
 
