@@ -114,10 +114,11 @@ impl Machine {
         new: &ScheduleDefinition,
     ) -> Result<(), Rejection> {
         check_ordinary(self.channel(key.0).ok_or_else(unknown_channel)?)?;
-        let others = self.schedules.iter().filter(|(other, _)| *other != key);
-        let sizes = others.map(|(_, other)| other.definition.template.len());
-        let count = sizes.clone().count() + 1;
-        let bytes = sizes.sum::<usize>() + new.template.len();
+        let size = |schedule: &Schedule| schedule.definition.template.len();
+        let old = self.schedules.get(key);
+        let count = self.schedules.len() + usize::from(old.is_none());
+        let others = self.schedules.values().map(size).sum::<usize>() - old.map_or(0, size);
+        let bytes = others + new.template.len();
         if count > SCHEDULES_MAX || bytes > SCHEDULES_BYTES_MAX {
             let shares = self.schedules().map(|(channel, _, schedule)| {
                 let share =

@@ -8,6 +8,7 @@ use super::drafts::Draft;
 use super::qos::find_channel;
 use super::rejections::find_proxy;
 use super::scan::Criteria;
+use super::slices::pause_before;
 use crate::core::access::{Kind, Need, Principal};
 use crate::core::delivery::NewFilter;
 use crate::core::machine::{Channel, Command, Effects, Machine, Trial};
@@ -19,6 +20,9 @@ use crate::wire::admin::{AcceptedLosses, AdminServiceRequest as Request, LossCon
 const CANNOT_CONSENT: &str = "a client or node of release 0.6.0 cannot pass consent on, even with --yes: if \
     you mean it, send the change to an upgraded node, with --yes from a later command line, or over HTTP \
     with accept_losses";
+
+/// For more steps, a clone of the state is quicker than finding their channels.
+const EXCERPT_STEPS_MAX: usize = 16;
 
 /// One item of a forecast.
 pub(super) enum Step {
@@ -109,6 +113,7 @@ impl AdminContext {
     ) -> Result<Vec<(usize, Step)>, (usize, Rejection)> {
         let mut steps = Vec::new();
         for (index, request) in requests.into_iter().enumerate() {
+            pause_before(index).await;
             let start = match &request {
                 Request::Events { channel, query } => Some((channel, query.from)),
                 Request::Seek { channel, start, .. } => Some((channel, *start)),
@@ -255,6 +260,9 @@ fn finish_first_draft(
 
 /// The channels that the steps need in their copy of the state. `None` stands for all.
 fn channels_concerned(machine: &Machine, steps: &[(usize, Step)]) -> Option<BTreeSet<ChannelId>> {
+    if steps.len() > EXCERPT_STEPS_MAX {
+        return None;
+    }
     let mut all = BTreeSet::new();
     for (_, step) in steps {
         match step {

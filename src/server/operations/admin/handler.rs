@@ -115,7 +115,7 @@ impl AdminHandler {
             self.admin.access().log.changed(user.as_str(), &self.client.addr, &what, Some(refusal));
         })?;
         let visibility = Visibility::of(&principal, &request);
-        let mut response = match Recording::of(&self.admin, &self.client, &request) {
+        let mut response = match Recording::of(&self.admin, &self.client, &request).await {
             Some(recording) => {
                 let handler = self.clone();
                 let principal = principal.clone();

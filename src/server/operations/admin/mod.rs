@@ -72,6 +72,7 @@ mod rejections;
 mod repair;
 mod report;
 mod scan;
+mod slices;
 mod state;
 mod status;
 mod subjects;

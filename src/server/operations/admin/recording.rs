@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use super::context::AdminContext;
 use super::dropped::Backlogs;
+use super::slices::pause_before;
 use super::state::object_locks::ObjectGuard;
 use super::subjects::subject_key;
 use crate::core::access::{Change, Client, Record, Values};
@@ -40,9 +41,10 @@ pub(super) struct Recording {
 
 impl Recording {
     /// `None` if the request gets no record.
-    pub fn of(admin: &AdminContext, client: &Client, request: &Request) -> Option<Recording> {
+    pub async fn of(admin: &AdminContext, client: &Client, request: &Request) -> Option<Recording> {
         let mut changes = BTreeMap::new();
         for (step, part) in parts(request).iter().enumerate() {
+            pause_before(step).await;
             let Some(change) = Change::of_request(part) else { continue };
             let key = (change.object, change.channel.clone(), change.name.clone());
             changes.entry(key).or_insert((change, Vec::new())).1.push(step);
@@ -76,7 +78,7 @@ impl Recording {
         guards: Vec<ObjectGuard>,
         mut answer: Answer,
     ) {
-        let old = self.values();
+        let old = self.values().await;
         let effects = self.forecast().await;
         let backlogs = self.admin.read_state(|state| Backlogs::new(state, &effects.at_risk));
         let operation = self.operation();
@@ -87,9 +89,9 @@ impl Recording {
         let log = &self.admin.access().log;
         let is_check = is_webhook_check(&self.request, response.as_ref());
         let mut waiting = Vec::new();
-        for ((change, steps), (old, new)) in
-            self.changes.iter().zip(old.iter().zip(self.values())).filter(|_| !is_check)
-        {
+        let changes = self.changes.iter().zip(old.into_iter().zip(self.values().await));
+        for (index, ((change, steps), (old, new))) in changes.enumerate().filter(|_| !is_check) {
+            pause_before(index).await;
             let mut record = Record::new(change.clone(), old.as_ref(), new.as_ref());
             let Some(response) = &response else {
                 record.error = Some(Code::TenureLost);
@@ -121,19 +123,22 @@ impl Recording {
         let backlogs = Arc::new(backlogs);
         let is_complete = self.await_drops(&backlogs, &guards).await;
         let dropped = self.admin.read_state(|state| backlogs.count(state));
-        for (mut record, steps) in waiting {
+        for (index, (mut record, steps)) in waiting.into_iter().enumerate() {
+            pause_before(index).await;
             record.is_still_dropping = !is_complete;
             record.dropped += sum(&dropped, steps);
             log.record(&self.client, &record);
         }
     }
 
-    fn values(&self) -> Vec<Option<Values>> {
+    async fn values(&self) -> Vec<Option<Values>> {
         let of = |change: &Change| self.admin.replica().read(|machine| Values::of(machine, change));
-        self.changes
-            .iter()
-            .map(|(change, _)| Some(change).filter(|change| change.has_values()).and_then(of))
-            .collect()
+        let mut values = Vec::with_capacity(self.changes.len());
+        for (index, (change, _)) in self.changes.iter().enumerate() {
+            pause_before(index).await;
+            values.push(Some(change).filter(|change| change.has_values()).and_then(of));
+        }
+        values
     }
 
     /// A creation loses nothing, and is common enough to be spared the copy of the state.

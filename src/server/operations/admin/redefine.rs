@@ -2,6 +2,7 @@
 
 use super::context::AdminContext;
 use super::forecast::Step;
+use super::slices::pause_before;
 use crate::core::access::Principal;
 use crate::core::cron;
 use crate::core::machine::{Batch, Command, Redefinition};
@@ -27,6 +28,7 @@ impl AdminContext {
         let mut commands = Vec::new();
         let mut bridges = Vec::new();
         for (step, request) in requests.into_iter().enumerate() {
+            pause_before(step).await;
             match &request {
                 Request::UpdateBridge { name, update, .. } => {
                     bridges.push((step, name.clone(), self.removed_legs(name, update)?));
