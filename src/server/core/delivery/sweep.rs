@@ -2,11 +2,14 @@
 //! and old history. The machine checks each item again against the timestamp of the batch.
 //!
 //! A batch that appends or defines something trims history itself, so only idle channels need it.
+//!
+//! All channels are visited only once after each sweep of the lanes. The sweeps in between visit those that
+//! have changed, and those for which time alone can bring work until then.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::MachinePair;
-use crate::core::machine::{Command, Lane, Machine, Proxy};
+use crate::core::machine::{Channel, Command, Lane, Machine, Proxy};
 use crate::types::{ChannelId, LaneId, ProxyId, Timestamp, limits};
 
 /// The schedule of sweeps, and the proxy activity seen in this tenure.
@@ -18,6 +21,8 @@ pub(super) struct Sweep {
     began: Timestamp,
     /// When each proxy that can expire was last seen with a consumer.
     seen: BTreeMap<ProxyId, Timestamp>,
+    /// The channels that the next sweep visits. `None` stands for all.
+    watched: Option<BTreeSet<ChannelId>>,
 }
 
 impl Sweep {
@@ -28,6 +33,14 @@ impl Sweep {
             channels_due: now.plus_millis(limits::CHANNEL_SWEEP_MS),
             began: now,
             seen: BTreeMap::new(),
+            watched: None,
+        }
+    }
+
+    /// Has the next sweep visit these channels.
+    pub fn changed(&mut self, channels: &BTreeSet<ChannelId>) {
+        if let Some(watched) = &mut self.watched {
+            watched.extend(channels);
         }
     }
 
@@ -47,11 +60,13 @@ impl Sweep {
         let mut commands = Vec::new();
         if self.lanes_due <= now {
             self.lanes_due = now.plus_millis(limits::LANE_SWEEP_MS);
+            self.watched = None;
             commands.extend(expire_lanes(machines, now));
         }
         if self.channels_due <= now {
             self.channels_due = now.plus_millis(limits::CHANNEL_SWEEP_MS);
-            commands.extend(trim_history(machines.replicated(), now));
+            let channels = self.watch(machines.replicated());
+            commands.extend(trim_history(machines.replicated(), &channels, now));
             let active = active();
             let may_expire = |id: &ProxyId| {
                 machines
@@ -67,10 +82,24 @@ impl Sweep {
                 self.began = now;
                 self.seen.clear();
             } else {
-                commands.extend(self.expire_proxies(machines.replicated(), now));
+                commands.extend(self.expire_proxies(machines.replicated(), &channels, now));
             }
         }
         commands
+    }
+
+    /// Returns the channels that can have work before the next sweep of the lanes, and watches only those.
+    fn watch<'a>(&mut self, machine: &'a Machine) -> Vec<&'a Channel> {
+        let mut channels: Vec<&Channel> = match &self.watched {
+            Some(ids) => ids.iter().filter_map(|id| machine.channel(*id)).collect(),
+            None => machine.channels().collect(),
+        };
+        channels.retain(|channel| {
+            channel.has_old_history(self.lanes_due)
+                || machine.proxies(channel.id()).any(|proxy| proxy.is_inactive(self.lanes_due))
+        });
+        self.watched = Some(channels.iter().map(|channel| channel.id()).collect());
+        channels
     }
 
     /// Records activity for proxies whose replicated record is stale or whose consumer has just
@@ -94,14 +123,19 @@ impl Sweep {
 
     /// Expires the proxies that have been inactive for their whole limit, both by the replicated
     /// record and by this leader's own observation.
-    fn expire_proxies(&self, replicated: &Machine, now: Timestamp) -> Option<Command> {
+    fn expire_proxies(
+        &self,
+        replicated: &Machine,
+        channels: &[&Channel],
+        now: Timestamp,
+    ) -> Option<Command> {
         let unseen = |proxy: &&Proxy| {
             // The record alone is not enough: the last activity may never have been replicated.
             let seen = self.seen.get(&proxy.id()).copied().unwrap_or(self.began);
             seen.plus_millis(proxy.service().inactivity_ms) <= now
         };
-        let inactive =
-            replicated.all_proxies().filter(|proxy| replicated.is_proxy_expired(proxy, now));
+        let all = channels.iter().flat_map(|channel| replicated.proxies(channel.id()));
+        let inactive = all.filter(|proxy| replicated.is_proxy_expired(proxy, now));
         let proxies: Vec<ProxyId> =
             inactive.filter(unseen).take(limits::PROXY_SWEEP_MAX).map(Proxy::id).collect();
         (!proxies.is_empty()).then_some(Command::ExpireProxies { proxies })
@@ -119,8 +153,8 @@ fn expire_lanes(machines: &MachinePair, now: Timestamp) -> Option<Command> {
 
 /// Trims expired history on idle channels; on the others, publishing trims it. Spent jobs that have room
 /// need an entry too, because each turns only so many into letters.
-fn trim_history(machine: &Machine, now: Timestamp) -> Option<Command> {
-    let old = machine.channels().filter(|channel| channel.has_old_history(now));
+fn trim_history(machine: &Machine, channels: &[&Channel], now: Timestamp) -> Option<Command> {
+    let old = channels.iter().filter(|channel| channel.has_old_history(now));
     let channels: Vec<ChannelId> =
         old.take(limits::CHANNEL_SWEEP_MAX).map(|channel| channel.id()).collect();
     (!channels.is_empty() || machine.has_room_for_spent_jobs())

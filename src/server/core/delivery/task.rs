@@ -318,6 +318,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         if let Some(driver) = &mut self.driver {
             driver.changed(channels);
             self.pager.changed(channels);
+            self.sweep.changed(channels);
         }
     }
 

@@ -487,6 +487,26 @@ fn what_time_ends_is_swept() {
 }
 
 #[test]
+fn a_sweep_visits_an_idle_channel_only_after_its_change() {
+    let mut rig = Rig::new();
+    rig.publish(&["a"]);
+    let (start, channel) = (rig.cluster.now(), rig.cluster.read(default_channel));
+    let (mut sweep, mut uninformed) = (Sweep::new(start), Sweep::new(start));
+    let run = |sweep: &mut Sweep, turn: u64| {
+        let now = start.plus_millis(turn * limits::CHANNEL_SWEEP_MS);
+        rig.cluster
+            .read(|machine| sweep.commands(&MachinePair::new(machine, None), BTreeSet::new, now))
+    };
+    assert_eq!([run(&mut sweep, 1), run(&mut uninformed, 1)].concat(), []);
+    let settings = vec![(QosKey::HISTORY_AGE, Some(4 * limits::CHANNEL_SWEEP_MS as i64))];
+    rig.cluster.apply(Command::ChangeQos { target: Target::Channel(channel), settings });
+    sweep.changed(&[channel].into());
+    assert_eq!(run(&mut sweep, 2), []);
+    assert_eq!(run(&mut sweep, 5), [Command::TrimHistory { channels: vec![channel] }]);
+    assert_eq!(run(&mut uninformed, 5), []);
+}
+
+#[test]
 fn a_proxy_expires_only_after_the_leader_itself_saw_nobody_for_so_long() {
     let mut rig = Rig::new();
     let proxy = rig.proxy(Qos::from([(QosKey::INACTIVITY_EXPIRY, 60_000)]));
