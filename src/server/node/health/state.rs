@@ -20,6 +20,10 @@ use crate::wire::admin::{
     ArchiveReport, BridgeDetailList, BridgeList, ClusterEntry, HostList, QuotaList, ScheduleStall,
 };
 
+/// The proxies that delivery is asked about before the sockets are read. Otherwise the two tasks would wake each
+/// other, and keep the thread.
+const PROXIES_PER_SLICE: usize = 256;
+
 /// The state of a node in service, as one scrape sees it.
 pub(super) struct State {
     copy: StateCopy,
@@ -50,12 +54,21 @@ impl State {
         let admin = &services.admin_context;
         let leads = admin.leadership().tenure.is_some();
         let copy = admin.read_state(StateCopy::of);
-        let backlogs = match leads {
-            true => delivery.backlogs(&behind(&copy.machines())).await,
-            false => None,
-        };
+        let mut backlogs = leads.then(Backlogs::new);
+        for page in behind(&copy.machines()).chunks(PROXIES_PER_SLICE) {
+            let Some(all) = &mut backlogs else { break };
+            match delivery.backlogs(page).await {
+                Some(counted) => all.extend(counted),
+                None => backlogs = None,
+            }
+            tokio::task::yield_now().await;
+        }
         let proxies: Vec<_> = copy.machines().replicated().all_proxies().map(Proxy::id).collect();
-        let activities = delivery.activities(&proxies).await.unwrap_or_default();
+        let mut activities = BTreeMap::new();
+        for page in proxies.chunks(PROXIES_PER_SLICE) {
+            activities.extend(delivery.activities(page).await.unwrap_or_default());
+            tokio::task::yield_now().await;
+        }
         let subscribers = delivery.stats(Vec::new()).await.subscribers;
         State {
             activities,
