@@ -8,6 +8,10 @@ use hyper::body::Body as _;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Api, ApiError, coding, limits};
+use crate::support::env::OneAtATime;
+
+/// The longest body that is parsed on the runtime's thread, which takes about 4 ms for a MiB.
+const SHORT_BODY_BYTES: usize = 2 << 20;
 
 /// The bytes of a request's body, and the room for them or for what is made of them.
 pub struct Body {
@@ -123,5 +127,30 @@ impl From<NoRoom> for ApiError {
             }
         };
         error.hint(why.hint())
+    }
+}
+
+/// Runs `parse` for a body of this length: at once, or for a long one on a blocking thread, in its turn.
+pub async fn parse_in_turn<T: Send + 'static>(
+    long_bodies: &OneAtATime,
+    length: usize,
+    parse: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    if length <= SHORT_BODY_BYTES {
+        return parse();
+    }
+    // Boxed, so that it does not add to the size of every request.
+    Box::pin(async move { long_bodies.turn().await.run(parse).await }).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_long_body_is_parsed_on_another_thread() {
+        let (queue, thread) = (OneAtATime::default(), || std::thread::current().id());
+        assert_eq!(parse_in_turn(&queue, SHORT_BODY_BYTES, thread).await, thread());
+        assert_ne!(parse_in_turn(&queue, SHORT_BODY_BYTES + 1, thread).await, thread());
     }
 }

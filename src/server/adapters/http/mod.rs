@@ -159,6 +159,7 @@ struct Shared {
     sqs_accounts: Accounts,
     long_answers: OneAtATime,
     unpacking: OneAtATime,
+    long_bodies: OneAtATime,
     /// Turns true when the node stops. Each request in progress has a receiver.
     stopping: watch::Sender<bool>,
     /// Each poll has a receiver until it has answered with its events, or given them back.
@@ -193,6 +194,7 @@ impl Api {
             sqs_accounts: Accounts::new(options.clone(), sqs::NAME, options.sqs_network.clone()),
             long_answers: OneAtATime::default(),
             unpacking: OneAtATime::default(),
+            long_bodies: OneAtATime::default(),
             stopping: watch::Sender::new(false),
             polls: watch::Sender::new(()),
             state: accounts::StateMap::default(),

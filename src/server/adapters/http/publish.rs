@@ -33,7 +33,7 @@ use utoipa_axum::routes;
 use self::answer::{PublishFailed, Published};
 use self::mode::Mode;
 use self::options::{Attributes, Options};
-use super::body::Body;
+use super::body::{Body, parse_in_turn};
 use super::event::CloudEvent;
 use super::extract::Path;
 use super::warning::Warnings;
@@ -157,8 +157,15 @@ async fn publish_as(
     let expect = options.expect;
     let has_foreign_id = options.attributes.id_header.is_some();
     // The body, the events that are parsed from it, and their encoding.
-    room.resize(3 * bytes.len())?;
-    let events = events::read(mode, (&head, options, bytes), event_bytes_max, &mut warnings)?;
+    let length = bytes.len();
+    room.resize(3 * length)?;
+    // The room goes along, because the parsing goes on if the client leaves.
+    let read = move || {
+        let events = events::read(mode, (&head, options, bytes), event_bytes_max, &mut warnings)?;
+        Ok::<_, ApiError>((events, warnings, room))
+    };
+    let (events, warnings, mut room) =
+        parse_in_turn(&caller.api().0.long_bodies, length, read).await?;
     // They stay until they are answered. With the attributes of the query, they can be far larger than the body.
     room.resize(events.iter().map(EventBytes::len).sum())?;
     if let Some(version) = expect {
