@@ -336,7 +336,7 @@ func TestAResultHasTheKeyOfItsJob(t *testing.T) {
 	q := queueOf[int](r, nil)
 	job := must(q.Enqueue(r.ctx, 1, &PublishOptions{Key: "ann"}))
 	check(q.Work(r.ctx, func(context.Context, *Job[int]) error { return nil }, &WorkOptions{UntilEmpty: true}))
-	stored, err := r.last(r.ctx, r.name+".results", job.ID, 0, 0)
+	stored, err := r.last(r.ctx, r.name+".results", job.ID, 0, false)
 	if err != nil || stored == nil || stored.Key != "ann" {
 		t.Fatalf("the result is %+v, with the error %v", stored, err)
 	}

@@ -102,9 +102,9 @@ type reported struct {
 
 func (r *reported) isOfNode() bool { return r.Phase != "" }
 
-// status waits for the end of the job. With results, it is refused unless the caller may read that channel.
-func (q *Queue[T]) status(ctx context.Context, job Accepted, results string, wait time.Duration) (*reported, *Error) {
-	query := url.Values{"wait_ms": {fmt.Sprint(wait.Milliseconds())}}
+// status may wait for the end of the job. With results, it is refused unless the caller may read that channel.
+func (q *Queue[T]) status(ctx context.Context, job Accepted, results string, waits bool) (*reported, *Error) {
+	query := url.Values{}
 	for name, value := range job.selector() {
 		query.Set(name, fmt.Sprint(value))
 	}
@@ -113,13 +113,24 @@ func (q *Queue[T]) status(ctx context.Context, job Accepted, results string, wai
 	}
 	answer := &reported{}
 	path := proxyPath(q.name, queueProxy) + "/jobs/status?" + query.Encode()
-	return answer, q.client.call(ctx, request{method: "GET", path: path, wait: wait, into: answer})
+	return answer, q.client.get(ctx, path, waits, answer)
 }
 
-// nextWait is how long a node may hold the next request of a wait.
-// A node that hangs is noticed only when its answer is overdue, so a young wait asks often.
-func nextWait(waited, timeout time.Duration) time.Duration {
-	return max(min(waited, 10*time.Second, timeout/4), time.Second)
+// A node holds one request for a job or a subject for heldMax, and may then be silent for heldSilence.
+// One that hangs is noticed only after both, and each request costs the cluster a read.
+const (
+	heldMax     = 4 * time.Second
+	heldSilence = 2 * time.Second
+)
+
+// get sends a request whose path has a query. If it waits, the node holds it for a part of the client's timeout.
+func (c *Client) get(ctx context.Context, path string, waits bool, into answer) *Error {
+	r := request{method: "GET", into: into}
+	if waits {
+		r.wait, r.silence = max(min(heldMax, c.timeout/4), time.Second), heldSilence
+	}
+	r.path = fmt.Sprintf("%s&wait_ms=%d", path, r.wait.Milliseconds())
+	return c.call(ctx, r)
 }
 
 // leavesOnlyResults says whether a status is refused for a cause that does not affect the channel of results.
@@ -134,7 +145,7 @@ func (q *Queue[T]) Status(ctx context.Context, job Accepted) (JobStatus, error) 
 		return JobStatus{}, err
 	}
 	answer, err := guarded(ctx, q, func() (*reported, error) {
-		answer, e := q.status(ctx, job, "", 0)
+		answer, e := q.status(ctx, job, "", false)
 		return answer, e.orNil()
 	})
 	if err != nil {
@@ -157,7 +168,7 @@ func (q *Queue[T]) Progress(ctx context.Context, job Accepted, into any) (bool, 
 		return false, err
 	}
 	event, err := guarded(ctx, q, func() (*Event, error) {
-		answer, e := q.status(ctx, job, q.results, 0)
+		answer, e := q.status(ctx, job, q.results, false)
 		if e.leavesOnlyResults() {
 			return q.storedProgress(ctx, job)
 		}
@@ -183,9 +194,8 @@ func (q *Queue[T]) Result(ctx context.Context, job Accepted, into any) error {
 	var lastSeen string
 	event, err := guarded(ctx, q, func() (*Event, error) {
 		// The first answer comes at once, so that even a short wait learns the phase.
-		began := time.Now()
-		for wait := time.Duration(0); ; wait = nextWait(time.Since(began), q.client.timeout) {
-			answer, e := q.status(ctx, job, q.results, wait)
+		for waits := false; ; waits = true {
+			answer, e := q.status(ctx, job, q.results, waits)
 			switch {
 			case e.leavesOnlyResults():
 				return q.storedResult(ctx, job)

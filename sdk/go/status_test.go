@@ -144,10 +144,19 @@ func TestAWorkerStartsBehindAGatewayThatHidesItsRights(t *testing.T) {
 	equal(t, resultOf(r, q, job), address("ada"))
 }
 
-func TestTheRequestsOfAWaitGrowLonger(t *testing.T) {
-	for waited, wanted := range map[time.Duration]time.Duration{0: 1, 4: 4, 600: 10} {
-		if got := nextWait(waited*time.Second, time.Minute); got != wanted*time.Second {
-			t.Errorf("after %d s a request waits %v", waited, got)
-		}
+func TestAWaitLeavesANodeThatHangsAfterSixSeconds(t *testing.T) {
+	t.Parallel()
+	hung := mock(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	healthy := mock(t, func(w http.ResponseWriter, _ *http.Request) {
+		must(io.WriteString(w, `{"phase": "succeeded"}`))
+	})
+	r := rigOf(t, Config{URLs: []string{hung, healthy}})
+	q := &Queue[address]{client: r.Client, name: r.name}
+	began := time.Now()
+	answer, e := q.status(r.ctx, Accepted{ID: "a"}, "", true)
+	check(e.orNil())
+	equal(t, answer.Phase, PhaseSucceeded)
+	if took := time.Since(began); took > 7500*time.Millisecond {
+		t.Fatalf("it took %v", took)
 	}
 }

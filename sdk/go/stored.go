@@ -7,14 +7,13 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"time"
 )
 
 // last returns a subject's last event if it follows the sequence after, and else nil.
-func (c *Client) last(ctx context.Context, channel, subject string, after uint64, wait time.Duration) (*Event, error) {
-	path := fmt.Sprintf("%s/subjects/%s?wait_ms=%d&after=%d", channelPath(channel), url.PathEscape(subject), wait.Milliseconds(), after)
+func (c *Client) last(ctx context.Context, channel, subject string, after uint64, waits bool) (*Event, error) {
+	path := fmt.Sprintf("%s/subjects/%s?after=%d", channelPath(channel), url.PathEscape(subject), after)
 	answer := &listed{}
-	e := c.call(ctx, request{method: "GET", path: path, wait: wait, into: answer})
+	e := c.get(ctx, path, waits, answer)
 	if e.has(404) && e.Code != "unknown_channel" {
 		return nil, nil
 	}
@@ -50,7 +49,7 @@ func (q *Queue[T]) storedProgress(ctx context.Context, job Accepted) (*Event, er
 	if e != nil {
 		return nil, e
 	}
-	event, err := q.client.last(ctx, q.results, job.ID+".progress", 0, 0)
+	event, err := q.client.last(ctx, q.results, job.ID+".progress", 0, false)
 	if event == nil || event.Type != progressType || isOfEarlierJob(event.attribute("aqueductjob"), job) {
 		return nil, err
 	}
@@ -64,9 +63,8 @@ func (q *Queue[T]) storedResult(ctx context.Context, job Accepted) (*Event, erro
 		return nil, e
 	}
 	var after uint64
-	began := time.Now()
 	for {
-		event, err := q.client.last(ctx, q.results, job.ID, after, nextWait(time.Since(began), q.client.timeout))
+		event, err := q.client.last(ctx, q.results, job.ID, after, true)
 		if err != nil {
 			return nil, err
 		}

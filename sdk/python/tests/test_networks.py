@@ -11,8 +11,10 @@ import pytest
 from conftest import SOON, Cluster, python, working
 from gateway import Gateway
 
-from aqueduct_client import AqueductError, AsyncClient, Client, Delivery, NewEvent
+from aqueduct_client import AqueductError, AsyncClient, Client, Delivery, NewEvent, _status
 from aqueduct_client._nodes import Nodes
+from aqueduct_client._rules import QUEUE_PROXY
+from aqueduct_client._runtime import complete
 
 
 def test_a_client_with_a_short_timeout_leaves_a_node_that_never_answers(
@@ -21,6 +23,23 @@ def test_a_client_with_a_short_timeout_leaves_a_node_that_never_answers(
     with socket.create_server(("127.0.0.1", 0)) as silent:
         urls = [f"http://127.0.0.1:{silent.getsockname()[1]}", *cluster.urls]
         Client(urls, **cluster.access, timeout=4).publish(channel, 1)
+
+
+def test_waits_leave_a_node_that_never_answers_after_six_seconds(
+    cluster: Cluster, client: Client, channel: str
+) -> None:
+    queue = client.queue(f"{channel}q", keep_results="1d")
+    job = queue.enqueue(7)
+    queue.work(lambda job: job.data, until_empty=True)
+    with socket.create_server(("127.0.0.1", 0)) as silent, ThreadPoolExecutor() as pool:
+        urls = [f"http://127.0.0.1:{silent.getsockname()[1]}", *cluster.urls]
+        with Client(urls, **cluster.access) as one, Client(urls, **cluster.access) as other:
+            began = time.monotonic()
+            asked = _status.ask(one._session(), f"{channel}q", QUEUE_PROXY, job.id, wait=SOON)
+            status = pool.submit(complete, asked)
+            event = other.last(f"{channel}q.results", job.id, wait=SOON)
+            assert (status.result().phase, event.data) == ("succeeded", 7)
+            assert time.monotonic() - began < 7.5
 
 
 @pytest.mark.slow

@@ -17,7 +17,6 @@ from aqueduct_client import (
     Retry,
     Snooze,
 )
-from aqueduct_client._session import next_wait
 from aqueduct_client.testing import MemoryClient
 
 
@@ -110,8 +109,3 @@ def test_values_need_a_right_on_the_results(cluster: Cluster, client: Client, na
     with cluster.user(manage=[name], consume=[f"{name}.results"]) as user:
         own = user.queue(name, keep_results="1d")
         assert (own.progress(job), own.result(job)) == (2, 3)
-
-
-def test_the_requests_of_a_wait_grow_longer_within_its_end_and_the_timeout() -> None:
-    assert [next_wait(waited, 100, 60) for waited in (0, 4, 600)] == [1, 4, 10]
-    assert [next_wait(600, 3, 60), next_wait(600, -1, 60), next_wait(600, 100, 8)] == [3, 0, 2]

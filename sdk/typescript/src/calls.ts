@@ -39,19 +39,20 @@ export function call<T>(nodes: Nodes, request: Request, patience?: Patience): Pr
   return repeat(nodes, (cancellation) => nodes.attempt<T>(request, cancellation), patience);
 }
 
+/** A node holds one `poll` for at most so long. Each costs the cluster a read. */
+export const POLL_MS_MAX = 4_000;
+/** Then it may be silent for so long. A node that hangs is noticed only after both. */
+const POLL_SILENCE_MS = 2_000;
+
 /** Repeats a caller's request that may wait at the node. Then it must not take a connection from those who publish. */
 export function poll<T>(nodes: Nodes, send: Send, request: Request, signal?: AbortSignal): Promise<T> {
-  return request.waitMs ? call<T>(nodes, request, { signal, isCallers: true }) : send<T>(request, signal);
+  if (!request.waitMs) return send<T>(request, signal);
+  return call<T>(nodes, { ...request, silenceMs: POLL_SILENCE_MS }, { signal, isCallers: true });
 }
 
-const POLL_MS_FIRST = 1_000;
-const POLL_MS_MAX = 10_000;
-
-/** How long the next `poll` waits. A node that hangs is noticed only when its answer is overdue, so a young wait asks often. */
-export function pollMs(nodes: Pick<Nodes, "timeoutMs">, began: number, end: number): number {
-  const time = now();
-  const grown = Math.min(Math.max(time - began, POLL_MS_FIRST), POLL_MS_MAX);
-  return Math.ceil(Math.max(Math.min(end - time, grown, nodes.timeoutMs / 4), 0));
+/** How long the next `poll` of a wait until `end` is held. */
+export function pollMs(nodes: Nodes, end: number): number {
+  return Math.ceil(Math.max(Math.min(end - now(), POLL_MS_MAX, nodes.timeoutMs / 4), 0));
 }
 
 /** Repeats `attempt` until it has a value. Throws `AqueductError` for a certain refusal, and else `OutcomeUnknown`. */

@@ -81,10 +81,9 @@ export class QueueJobs {
   }
 
   async result<T>(job: Handle, results: string, waitMs: number, signal?: AbortSignal): Promise<T> {
-    const began = now();
     const end = endOfWait(waitMs);
     for (;;) {
-      const answer = await this.#askForValues(job, results, pollMs(this.nodes, began, end), signal);
+      const answer = await this.#askForValues(job, results, pollMs(this.nodes, end), signal);
       if (!answer) {
         const options = { waitMs, signal, channel: this.channel, proxy: QUEUE.proxy };
         return await result<T>(this.nodes, this.send, channelPath(results), job, options, end);

@@ -88,10 +88,9 @@ export async function last<T>(
   checkType("waitMs", totalMs, "number");
   checkType("after", after, "number");
   if (Number.isNaN(totalMs)) throw new RangeError("waitMs must not be NaN");
-  const began = now();
-  const end = began + totalMs;
+  const end = now() + totalMs;
   do {
-    const waitMs = pollMs(nodes, began, end);
+    const waitMs = pollMs(nodes, end);
     const request = {
       method: "GET",
       path: `${subjectPath(path, subject)}?wait_ms=${waitMs}&after=${after}`,

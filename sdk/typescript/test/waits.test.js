@@ -1,16 +1,28 @@
-// How long the requests of a wait are held.
+// The requests of a wait for a result or a subject.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Client } from "aqueduct-client";
+import { access, order, setUp } from "./cluster.js";
+import { forward, serve } from "./servers.js";
 
-const inner = (file) => import(new URL(file, import.meta.resolve("aqueduct-client")));
-const { pollMs } = await inner("calls.js");
-const { now } = await inner("timers.js");
-
-test("the requests of a wait grow longer within its end and the timeout", () => {
-  const after = (waitedMs, timeoutMs, end = Infinity) => pollMs({ timeoutMs }, now() - waitedMs, end);
-  assert.equal(after(-60_000, 60_000), 1_000);
-  assert.equal(after(600_000, 60_000), 10_000);
-  assert.equal(after(600_000, 8_000), 2_000);
-  assert.equal(after(600_000, 60_000, now() - 1), 0);
+test("waits leave a node that hangs after six seconds", async (context) => {
+  const { client, channel } = await setUp();
+  const name = `${channel}q`;
+  const options = { keepResults: "1d" };
+  const job = await client.queue(name, options).enqueue(7);
+  await client.queue(name, options).work(({ data }) => data, { untilEmpty: true });
+  const [leader] = (await order("urls")).split(",");
+  const hung = await serve(context, (request, response) => {
+    if (!request.url.includes("wait_ms")) forward(leader, request, response);
+  });
+  const atHung = () => new Client([hung.url, leader], { ...access, log() {} });
+  const began = Date.now();
+  const [result, event] = await Promise.all([
+    atHung().queue(name, options).result(job, { waitMs: 60_000 }),
+    atHung().last(`${name}.results`, job.id, { waitMs: 60_000 }),
+  ]);
+  assert.ok(Date.now() - began < 7_500);
+  assert.deepEqual([result, event.data], [7, 7]);
+  assert.equal(hung.requests.filter(({ url }) => url.includes("wait_ms")).length, 2);
 });

@@ -25,9 +25,10 @@ EVENT_STREAM = "text/event-stream"
 CLOSE_CHECK = 1.0
 STOP_CHECK = 0.1
 MEMORY_PAUSE = 0.01
-# The bounds of the time for which one request waits for a job or a subject.
-WAIT_FIRST = 1.0
-WAIT_MAX = 10.0
+# A node holds one request for a job or a subject for so long, and may then be silent for so long.
+# One that hangs is noticed only after both, and each request costs the cluster a read.
+WAIT_MAX = 4.0
+WAIT_SILENCE = 2.0
 # After so many answers of other nodes, the node of a `Pin` counts as gone.
 MISSES_MAX = 64
 
@@ -58,14 +59,6 @@ def _segment(name: str) -> str:
 @lru_cache(maxsize=256)
 def _quote(name: str) -> str:
     return quote(name, safe="")
-
-
-def next_wait(waited: float, left: float, timeout: float) -> float:
-    """How long the next request of a wait may be held.
-
-    A node that hangs is noticed only when its answer is overdue, so a young wait asks often.
-    """
-    return max(min(max(waited, WAIT_FIRST), WAIT_MAX, left, timeout / 4), 0)
 
 
 def _is_stream(response: Response) -> bool:
@@ -132,6 +125,16 @@ class Session:
     async def call(self, request: Request) -> Any:
         """Returns the JSON answer, or the node and the `Exchange` of a stream."""
         return await self.repeat(partial(self.attempt, request), request.is_unwanted)
+
+    async def call_waiting(self, target: str, expect: str, end: float) -> Any:
+        """One request of a wait that lasts until `end`. `target` must have a query."""
+        wait = max(min(end - time.monotonic(), WAIT_MAX, self.nodes.timeout / 4), 0)
+        request = Request("GET", f"{target}&wait_ms={math.ceil(1000 * wait)}", expect, wait=wait)
+        if wait:
+            request.attempt_timeout = WAIT_SILENCE
+            # Callers that wait must not take the connections of those that publish their results.
+            request.is_urgent = True
+        return await self.call(request)
 
     async def repeat(
         self,

@@ -1,13 +1,12 @@
 """Asks the cluster what state a job is in."""
 
-import math
 import time
 from datetime import datetime
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 from ._events import Event, read_event, read_time
-from ._session import Request, Session, next_wait, proxy_route
+from ._session import Session, proxy_route
 
 ENDED = ("succeeded", "failed", "cancelled")
 
@@ -43,16 +42,9 @@ async def ask(
     path = f"{proxy_route(channel, proxy)}/jobs/status"
     options = {"id": id, "seq": seq, "subject": subject, "results": results}
     query = urlencode({name: value for name, value in options.items() if value is not None})
-    began = time.monotonic()
-    end = began + wait
+    end = time.monotonic() + wait
     while True:
-        now = time.monotonic()
-        left = next_wait(now - began, end - now, session.nodes.timeout)
-        target = f"{path}?{query}&wait_ms={math.ceil(1000 * left)}"
-        request = Request("GET", target, "phase", wait=left)
-        # Callers that wait must not take the connections of those that publish their results.
-        request.is_urgent = left > 0
-        answer = await session.call(request)
+        answer = await session.call_waiting(f"{path}?{query}", "phase", end)
         if answer["phase"] in ENDED or time.monotonic() >= end:
             return _read(answer)
 

@@ -1,6 +1,5 @@
 """Reads, lists and cancels the last event of a subject."""
 
-import math
 import time
 import uuid
 from collections.abc import Sequence
@@ -12,7 +11,7 @@ from . import _json
 from ._admin import type_list
 from ._errors import AqueductError, seconds
 from ._events import EVENTS_MAX, Event, read_event
-from ._session import Request, Session, next_wait, route
+from ._session import Request, Session, route
 
 
 class Cancellation(NamedTuple):
@@ -54,18 +53,11 @@ async def last(
     session: Session, channel: str, subject: str, wait: float | timedelta | None, after: int | None
 ) -> Event | None:
     """The subject's last event, as soon as it has one."""
-    path = _path(channel, subject)
-    began = time.monotonic()
-    end = began + (0 if wait is None else seconds(wait))
+    target = f"{_path(channel, subject)}?{urlencode({'after': after or 0})}"
+    end = time.monotonic() + (0 if wait is None else seconds(wait))
     while True:
-        now = time.monotonic()
-        left = next_wait(now - began, end - now, session.nodes.timeout)
-        query = urlencode({"wait_ms": math.ceil(1000 * left), "after": after or 0})
-        request = Request("GET", f"{path}?{query}", "event", wait=left)
-        # Callers that wait must not take the connections of those that publish their results.
-        request.is_urgent = left > 0
         try:
-            return read_event(await session.call(request))
+            return read_event(await session.call_waiting(target, "event", end))
         except AqueductError as error:
             if error.code != "not_found":
                 raise

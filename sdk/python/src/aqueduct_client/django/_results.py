@@ -12,7 +12,7 @@ from .._publisher import ONE
 from .._results import JOB
 from .._rules import RESULT, counts_as_result
 from .._runtime import complete
-from .._session import WAIT_FIRST, Request, route
+from .._session import WAIT_MAX, Request, route
 from ._options import PROXY, Options
 from ._record import NotStored, Record, subject
 
@@ -88,7 +88,7 @@ class Results:
         status = self._ask(record, self._channel, 0)
         # The cluster would go on waiting for a task that has become unknown.
         while status and status.phase not in IS_ACKED and (left := end - time.monotonic()) > 0:
-            status = self._ask(record, self._channel, min(left, WAIT_FIRST))
+            status = self._ask(record, self._channel, min(left, WAIT_MAX))
         if status is None:
             return self._look_up_in_results(record, end)
         has_ended = status.phase in IS_ACKED
