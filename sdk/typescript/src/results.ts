@@ -2,6 +2,7 @@
 
 import { channelPath } from "./addresses.js";
 import { checkType, given } from "./arguments.js";
+import { POLL_MS_MAX } from "./calls.js";
 import type { Listed } from "./cloud-events.js";
 import { AqueductError, JobFailed } from "./errors.js";
 import type { Event } from "./events.js";
@@ -36,10 +37,10 @@ interface Fate {
 export type Explained = { seq: number; proxies: Fate[] };
 
 const FAILED_STATES = ["dead_lettered", "expired", "discarded", "skipped"];
-/** A caller that waits asks at this interval whether the job has failed without a worker's word. */
-const EXPLAIN_MS = 1_000;
+/** After each request, a caller asks whether the job has failed without a worker's word. The first one is short. */
+const FIRST_WAIT_MS = 1_000;
 /** The caller of a queue asks sooner for the first time, because the job may have ended long ago. */
-const FIRST_EXPLAIN_MS = 100;
+const FIRST_QUEUE_WAIT_MS = 100;
 
 /** Asks what has become of an event. */
 export function explainRequest(channel: string, event: { seq: string } | { id: string }, proxy?: string): Request {
@@ -158,7 +159,7 @@ export async function result<T>(
     return answer.proxies;
   }
 
-  let explainMs = isOfQueue ? FIRST_EXPLAIN_MS : EXPLAIN_MS;
+  let explainMs = isOfQueue ? FIRST_QUEUE_WAIT_MS : FIRST_WAIT_MS;
   do {
     let event = await stored(Math.min(end - now(), explainMs));
     const fates = event ? [] : await explain();
@@ -170,7 +171,7 @@ export async function result<T>(
     if (event) return event.data as T;
     if (reason !== undefined) throw new JobFailed(id, reason);
     if (isDone) throw noResult(id);
-    explainMs = EXPLAIN_MS;
+    explainMs = POLL_MS_MAX;
   } while (now() < end);
   const unknown = refusal ? `, and whether it has failed is unknown: ${refusal.message}` : "";
   throw timedOut(id, waitMs, unknown);

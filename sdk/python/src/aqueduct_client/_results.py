@@ -11,7 +11,7 @@ from . import _json, _rules, _subjects
 from ._errors import AqueductError, JobFailed, OutcomeUnknown, seconds
 from ._events import Accepted, NewEvent, identifier
 from ._rules import FAILURE, RESULT
-from ._session import Request, Session, route
+from ._session import WAIT_MAX, Request, Session, route
 
 PROGRESS = "aqueduct.progress"
 # The attribute with the job's channel and sequence.
@@ -21,8 +21,9 @@ PENDING = ("waiting", "in_flight")
 # The causes with which an outcome is about to be known.
 UNSETTLED = ("settling", "changed")
 SETTLING_PAUSE = 0.05
-# How often a waiting caller asks what has become of its job.
-EXPLAIN_PAUSE = 1.0
+# A waiting caller asks what has become of its job after each request. The first one is short,
+# because the job may have failed long ago.
+FIRST_WAIT = 1.0
 
 
 class JobName(NamedTuple):
@@ -122,8 +123,10 @@ class Awaited:
         await self._find_original()
         reason = None
         ignored = None
+        most = FIRST_WAIT
         while True:
-            pause = 0 if reason is not None else min(end - time.monotonic(), EXPLAIN_PAUSE)
+            pause = 0 if reason is not None else min(end - time.monotonic(), most)
+            most = WAIT_MAX
             if event := await _subjects.last(self._session, results, self._id, pause, ignored):
                 if not _rules.counts_as_result(event.type, event.attributes.get(JOB), *self._named):
                     ignored = event.seq
