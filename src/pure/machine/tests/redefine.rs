@@ -132,7 +132,7 @@ fn changes_of_users_schedules_and_bridges_are_tried_only_on_their_channels() {
         Command::BeginProtocol19,
         Command::CreateChannel { name: name("unrelated"), qos: Qos::default() },
         Command::AddUser { name: name("u"), rights, token: TokenDigest::of_new_user([7; 32]).1 },
-        Command::DefineBridge { name: name("b"), wish },
+        Command::DefineBridge { name: name("b"), wish: Box::new(wish) },
         schedule.clone(),
     ] {
         world.apply(command).unwrap();
