@@ -31,10 +31,11 @@ const MARK = randomUUID();
 const MARKED = new RegExp(`"${MARK}(\\d+)"`, "g");
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 /**
- * A `number` holds every value of up to 15 digits without an exponent. It also holds an integer of 16 digits that does
- * not begin with 9, such as the time in microseconds that comes with each event.
+ * A `number` holds every value of up to 15 digits without an exponent. This finds the others without their sign, and
+ * also text in strings that looks like them. It begins with a digit, because the search is then quicker.
  */
-const MAYBE_LONG_NUMBER = /(?:^|[:,[\s])-?(?:(?![1-8]\d{15}(?![\d.eE]))[\d.]{16}|[\d.]{1,15}[eE])/;
+const MAYBE_LONG_NUMBER = /\d(?<=(?:^|[:,[\s])-?\d)(?:[\d.]{15}|[\d.]{0,14}[eE])[\d.eE+-]*/g;
+const INTEGER = /^-?\d+$/;
 /** From here on, JavaScript writes a number with an exponent. Below it, it pads a long integer with zeros. */
 const EXPONENT_FROM = 1e21;
 
@@ -118,11 +119,11 @@ function hidesContent(value: object): boolean {
 
 /** Like `JSON.parse`, and reads what a `number` would round as a `bigint` or a `LongNumber`. */
 export function parse<T>(json: string): T {
-  if (!MAYBE_LONG_NUMBER.test(json)) return JSON.parse(json);
+  if (!json.match(MAYBE_LONG_NUMBER)?.some(wouldRound)) return JSON.parse(json);
   const numbers: (bigint | LongNumber)[] = [];
   const marked = json.replace(STRING_OR_NUMBER, (token) => {
-    const long = token.startsWith('"') ? undefined : longNumber(token);
-    return long === undefined ? token : `"${MARK}${numbers.push(long) - 1}"`;
+    if (token.startsWith('"') || !wouldRound(token)) return token;
+    return `"${MARK}${numbers.push(INTEGER.test(token) ? BigInt(token) : new LongNumber(token)) - 1}"`;
   });
   const root = { value: JSON.parse(marked) };
   // A reviver would overflow the stack on deeply nested data.
@@ -136,10 +137,11 @@ export function parse<T>(json: string): T {
   return root.value;
 }
 
-function longNumber(text: string): bigint | LongNumber | undefined {
+function wouldRound(text: string): boolean {
   const number = Number(text);
-  if (/^-?\d+$/.test(text)) return Number.isSafeInteger(number) ? undefined : BigInt(text);
-  return significantDigits(text) === significantDigits(String(number)) ? undefined : new LongNumber(text);
+  if (INTEGER.test(text)) return !Number.isSafeInteger(number);
+  const shortest = String(number);
+  return text !== shortest && significantDigits(text) !== significantDigits(shortest);
 }
 
 function significantDigits(number: string): string | undefined {
