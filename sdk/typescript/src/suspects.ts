@@ -13,20 +13,34 @@ const keyOf = ({ source, pulled }: Task) => `${source.path}/${pulled.seq}`;
 export class Suspects {
   /** When the worker first gave each suspect back. */
   readonly #givenBack = new Map<string, number>();
+  /** The suspects that are started and not yet settled. */
+  readonly #running = new Set<Task>();
 
   constructor(private readonly log: Log) {}
 
+  /** Notes that a job has started. */
+  noteStart(task: Task): void {
+    if (task.pulled.suspect) this.#running.add(task);
+  }
+
+  /** Notes that a job is settled. */
+  noteEnd(task: Task): void {
+    this.#running.delete(task);
+  }
+
   /** The worker's next turn, with the suspect that its step is for: the one that was given back first. */
-  decide(held: Task[], started: Task[], time = now()): Turn & { suspect?: Task } {
-    const running = started.map((task) => ({ ageMs: time - task.since, isSuspect: task.pulled.suspect === true }));
+  decide(held: Task[], started: Iterable<Task>, time = now()): Turn & { suspect?: Task } {
+    const aged = (tasks: Iterable<Task>) =>
+      Array.from(tasks, (task) => ({ ageMs: time - task.since, isSuspect: task.pulled.suspect === true }));
     const givenBackMs = (task: Task) => time - (this.#givenBack.get(keyOf(task)) ?? time);
     const [suspect] = held.filter((task) => task.pulled.suspect).sort((a, b) => givenBackMs(b) - givenBackMs(a));
-    if (!suspect) return turn(running);
-    const next = turn(running, { givenBackMs: givenBackMs(suspect) });
+    // The other jobs, which may be thousands, count only for a suspect that waits.
+    if (!suspect) return turn(aged(this.#running));
+    const next = turn(aged(started), { givenBackMs: givenBackMs(suspect) });
     if (next.step !== "start" && !this.#givenBack.has(keyOf(suspect))) {
       if (next.step === "give_back") this.#remember(suspect, time);
       if (next.step === "give_back" || time - suspect.since >= suspect.source.leases.leaseMs)
-        this.#warn(suspect, started);
+        this.#warn(suspect, [...started]);
     }
     return { ...next, suspect };
   }

@@ -181,7 +181,7 @@ export class Worker {
     const { untilEmpty } = this.#options;
     let waitMs = untilEmpty ? 0 : PULL_WAIT_MS;
     while (!this.#stop.signal.aborted) {
-      const { step, mayPull, suspect } = this.#suspects.decide(this.#held, [...this.#jobs]);
+      const { step, mayPull, suspect } = this.#suspects.decide(this.#held, this.#jobs);
       const stale = this.#take(({ pulled, since }) => !pulled.suspect && now() - since >= HELD_MS);
       if (stale.length > 0) {
         await release(stale);
@@ -318,6 +318,7 @@ export class Worker {
   async #process(task: Task): Promise<void> {
     task.since = now();
     this.#jobs.add(task);
+    this.#suspects.noteStart(task);
     // A pull may bring an event after the stop.
     this.#checkLimits(task);
     try {
@@ -328,6 +329,7 @@ export class Worker {
       this.#fail(error);
     }
     this.#jobs.delete(task);
+    this.#suspects.noteEnd(task);
     this.#onChange();
   }
 

@@ -49,3 +49,16 @@ test("a suspect waits five minutes for a hung suspect, and names it once", () =>
   );
   assert.deepEqual(logged, ["event 2 may have killed a worker, so it is put off while the job of event 1 runs"]);
 });
+
+test("unless a suspect waits, a turn depends on the running suspects and reads no other job", () => {
+  const suspects = new Suspects({});
+  const started = { [Symbol.iterator]: () => assert.fail("all jobs are read") };
+  const [sound, suspect] = [false, true].map((suspect) => ({ since: 0, pulled: { suspect } }));
+  const mayPull = (time) => suspects.decide([], started, time).mayPull;
+  suspects.noteStart(sound);
+  assert.ok(mayPull(0));
+  suspects.noteStart(suspect);
+  assert.deepEqual([9_999, 10_000].map(mayPull), [false, true]);
+  suspects.noteEnd(suspect);
+  assert.ok(mayPull(0));
+});
