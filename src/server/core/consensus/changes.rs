@@ -1,4 +1,4 @@
-//! Notifies subscribers of the channels whose replicated state has changed.
+//! Notifies subscribers of the channels whose state has changed.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -42,7 +42,7 @@ impl Changes {
 
 /// The sending side of all [`Changes`] streams.
 #[derive(Default)]
-pub(super) struct ChangeHub(Mutex<Vec<Weak<Shared>>>);
+pub(crate) struct ChangeHub(Mutex<Vec<Weak<Shared>>>);
 
 impl ChangeHub {
     /// Creates a stream that sees the channels marked from now on.

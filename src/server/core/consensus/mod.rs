@@ -54,6 +54,7 @@ pub(crate) mod stored;
 pub(crate) mod tests;
 mod timings;
 
+pub(crate) use changes::ChangeHub;
 pub use changes::Changes;
 pub use disk::monitor::SpaceOptions;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use super::MachinePair;
 use super::cluster::{Changes, Cluster, Done};
 use super::transient::Transient;
-use crate::core::consensus::Prepare;
+use crate::core::consensus::{self, Prepare};
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Machine, Reply};
 use crate::core::pager::{Budget, TaskEnd};
@@ -245,7 +245,7 @@ impl<C: Cluster> Cluster for BestEffort<C> {
     }
 
     fn changes(&self) -> Self::Changes {
-        AllChanges { replicated: self.cluster.changes(), transient: self.transient.clone() }
+        AllChanges { replicated: self.cluster.changes(), transient: self.transient.changes() }
     }
 
     fn cached_payload(&self, key: PayloadKey) -> Option<Payload> {
@@ -269,14 +269,14 @@ impl<C: Cluster> Cluster for BestEffort<C> {
 /// The changes of both the replicated and the in-memory machine.
 pub struct AllChanges<C> {
     replicated: C,
-    transient: Transient,
+    transient: consensus::Changes,
 }
 
 impl<C: Changes> Changes for AllChanges<C> {
     async fn next(&mut self) -> Option<BTreeSet<ChannelId>> {
         tokio::select! { biased;
             replicated = self.replicated.next() => replicated,
-            changed = self.transient.changed() => Some(changed),
+            changed = self.transient.next() => Some(changed),
         }
     }
 }

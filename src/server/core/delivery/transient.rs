@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
 
 use super::MachinePair;
 use super::quotas::{Charge, Rates};
+use crate::core::consensus::{ChangeHub, Changes};
 use crate::core::machine::{
     Batch, Command, Machine, Publish, Reply, Target, events, largest_share,
 };
 use crate::types::{
-    ChannelId, Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
+    Code, EventBytes, Payload, PayloadKey, Rejection, Seq, Tenure, Timestamp, limits,
 };
 
 /// Payload keys from this index on belong to best-effort events. No log grows that long.
@@ -33,8 +33,7 @@ pub struct Transient(Arc<Shared>);
 struct Shared {
     /// The state of the current tenure, if any.
     memory: Mutex<Option<Memory>>,
-    dirty: Mutex<BTreeSet<ChannelId>>,
-    changed: Notify,
+    changes: ChangeHub,
     rates: Mutex<Rates>,
 }
 
@@ -103,7 +102,7 @@ impl Transient {
             memory.raise_ceiling(replicated.sequence_ceiling());
         }
         let seen = read(Some(&mut memory.machine));
-        self.mark(memory.machine.take_touched());
+        self.0.changes.mark(&memory.machine.take_touched());
         seen
     }
 
@@ -132,7 +131,7 @@ impl Transient {
         let short = memory.is_short();
         let touched = memory.machine.take_touched();
         drop(locked);
-        self.mark(touched);
+        self.0.changes.mark(&touched);
         Ok((reply, short))
     }
 
@@ -181,26 +180,9 @@ impl Transient {
         self.lock().as_ref().map_or((0, 0), |m| (m.payloads.len(), m.payload_bytes))
     }
 
-    fn mark(&self, channels: BTreeSet<ChannelId>) {
-        if !channels.is_empty() {
-            let mut dirty = self.0.dirty.lock();
-            dirty.extend(channels);
-            self.0.changed.notify_one();
-        }
-    }
-
-    /// The channels changed since the last call; waits for some. Cancel-safe. For one reader.
-    pub(super) async fn changed(&self) -> BTreeSet<ChannelId> {
-        loop {
-            let dirty = {
-                let mut dirty = self.0.dirty.lock();
-                std::mem::take(&mut *dirty)
-            };
-            if !dirty.is_empty() {
-                return dirty;
-            }
-            self.0.changed.notified().await;
-        }
+    /// The channels that change from now on.
+    pub(super) fn changes(&self) -> Changes {
+        self.0.changes.subscribe()
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Memory>> {
