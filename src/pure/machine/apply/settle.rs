@@ -237,6 +237,11 @@ impl Machine {
         check_attempts(leases.run_count() as u64)?;
         let (proxy, channel) = self.proxy_and_channel(id)?;
         set_pending(proxy, channel, leases, |proxy| &mut proxy.leases);
+        // The cancellation of a subject waits until its events are skipped, or have a lease on record.
+        if channel.has_subjects() {
+            let channel = channel.id();
+            self.touched.insert(channel);
+        }
         Ok(Reply::Done)
     }
 

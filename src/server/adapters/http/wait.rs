@@ -38,8 +38,13 @@ impl<'a> Wait<'a> {
         self.left().is_zero()
     }
 
+    /// Whether its time has run out at the leader, which would have woken it.
+    pub fn is_over_at_leader(&self) -> bool {
+        self.is_over() && self.waits.is_leader()
+    }
+
     /// Waits until the leader may have another answer. If this node cannot tell when that is, or without
-    /// `awaited`, the next question waits instead.
+    /// `awaited`, the next question waits instead. So it does after a new event, since many more may follow.
     pub async fn idle(
         &mut self,
         channel: &Name,
@@ -49,11 +54,12 @@ impl<'a> Wait<'a> {
             true => self.left(),
             false => self.left().min(FOLLOWER_IDLE_MAX),
         };
-        let has_waited = match awaited {
-            Some(awaited) => self.waits.until(channel, awaited, most).await?,
+        let is_new_event = matches!(awaited, Some(Awaited::NewEvent { .. }));
+        let asks_briefly = match awaited {
+            Some(awaited) => self.waits.until(channel, awaited, most).await? && !is_new_event,
             None => false,
         };
-        let at_leader_ms = if has_waited { 0 } else { limits::SUBJECT_WAIT_MS_MAX };
+        let at_leader_ms = if asks_briefly { 0 } else { limits::SUBJECT_WAIT_MS_MAX };
         self.at_leader = Duration::from_millis(at_leader_ms);
         Ok(())
     }

@@ -61,6 +61,7 @@ mod tests;
 
 pub use aqueduct_pure::machine_pair::MachinePair;
 pub use best_effort::BestEffort;
+pub(crate) use cluster::Changes;
 pub use cluster::Cluster;
 pub(crate) use consumers::{ConsumerSource, SessionConsumers};
 pub(crate) use copy::StateCopy;

@@ -1,7 +1,7 @@
-//! Wakes the requests that wait for the end of a job, or for the event of a subject.
+//! Wakes the requests that wait for a job or a subject.
 //!
-//! While any request waits, one task follows the channels that this node's replica changes, and looks up
-//! what their waiters await. A wake-up is only a hint: the answer comes from a read at the leader.
+//! While any request waits, one task follows the channels that change at this node, and looks up what
+//! their waiters await. A wake-up is only a hint: the answer comes from a read at the leader.
 
 mod table;
 
@@ -12,10 +12,11 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use self::table::{Key, Table};
-use crate::core::consensus::{Changes, Replica};
-use crate::core::machine::{Channel, Machine, SubjectKey};
+use crate::core::consensus::Replica;
+use crate::core::delivery::{BestEffort, Changes, Cluster, Transient};
+use crate::core::machine::{Channel, Machine, Proxy, SubjectKey};
 use crate::support::env::TokioRuntime;
-use crate::types::{ChannelId, Code, Name, Rejection, Seq, limits};
+use crate::types::{ChannelId, Code, Name, ProxyId, Rejection, Seq, limits};
 
 /// The task rests after so many lookups, which bounds what many waiters on a busy channel cost.
 const LOOKUPS_MAX: usize = 512;
@@ -25,17 +26,15 @@ const REST: Duration = Duration::from_millis(1);
 pub enum Awaited {
     /// The job is no longer pending at the proxy, or is spent.
     JobEnd { proxy: Name, seq: Seq },
+    /// The channel has accepted an event with a sequence of at least `from`, or the proxy was moved.
+    NewEvent { proxy: ProxyId, from: Seq },
     /// The subject's last event has a sequence above `after`.
     Subject { subject: SubjectKey, after: Seq },
+    /// The subject's cancelled events are settled, except those with a lease on record.
+    Skips { subject: SubjectKey },
 }
 
 impl Awaited {
-    /// Whether the replica learns of it. The jobs of a best-effort channel are not replicated.
-    fn is_announced(&self, machine: &Machine, channel: ChannelId) -> bool {
-        matches!(self, Awaited::Subject { .. })
-            || machine.best_effort_channels().all(|other| other.id() != channel)
-    }
-
     /// Whether it has happened, or a read would fail.
     fn is_over(&self, machine: &Machine, channel: ChannelId) -> bool {
         let Some(channel) = machine.channel(channel) else { return true };
@@ -44,9 +43,21 @@ impl Awaited {
             Awaited::JobEnd { proxy, seq } => channel
                 .proxy(proxy)
                 .is_none_or(|proxy| *seq < channel.next_seq() && !machine.is_live(proxy, *seq)),
+            Awaited::NewEvent { proxy, from } => {
+                channel.next_seq() > *from || machine.proxy(*proxy).is_none()
+            }
             Awaited::Subject { subject, after } => {
                 !channel.keeps_last() || channel.last_of_subject(*subject).unwrap_or(0) > *after
             }
+            Awaited::Skips { subject } => machine
+                .pending_events(channel.id(), *subject)
+                .filter(|seq| channel.is_cancelled(*seq))
+                .all(|seq| {
+                    let is_leased = |proxy: &Proxy| {
+                        proxy.leases().get(seq).is_some_and(|record| record.holder.is_some())
+                    };
+                    machine.waiting_proxies(channel.id(), seq).all(is_leased)
+                }),
         }
     }
 }
@@ -57,7 +68,9 @@ pub struct Waits(Arc<Shared>);
 
 struct Shared {
     replica: Replica<TokioRuntime>,
-    /// Whoever needs both locks takes the machine's first.
+    /// The replica together with the events of best-effort channels.
+    events: BestEffort<Replica<TokioRuntime>>,
+    /// Whoever also needs the machines' locks takes those first.
     state: Mutex<State>,
 }
 
@@ -80,10 +93,11 @@ impl Drop for Waiter<'_> {
 }
 
 impl Waits {
-    /// Creates the waits for the state of `replica`.
-    pub fn new(replica: Replica<TokioRuntime>) -> Waits {
+    /// Creates the waits for the state of `replica`, and for that of its best-effort channels.
+    pub fn new(replica: Replica<TokioRuntime>, transient: Transient) -> Waits {
+        let events = BestEffort::sharing(replica.clone(), transient);
         let state = State { table: Table::new(limits::WAITS_MAX), has_task: false };
-        Waits(Arc::new(Shared { replica, state: Mutex::new(state) }))
+        Waits(Arc::new(Shared { replica, events, state: Mutex::new(state) }))
     }
 
     /// How many requests wait now.
@@ -103,9 +117,18 @@ impl Waits {
         })
     }
 
+    /// What to await if a search that begins now finds no job. `None` if this node knows no such proxy.
+    pub fn next_event(&self, channel: &Name, proxy: &Name) -> Option<Awaited> {
+        self.0.events.read_pair(|machines| {
+            let id = machines.replicated().channel_by_name(channel)?.id();
+            let channel = machines.of(id).channel(id)?;
+            Some(Awaited::NewEvent { proxy: channel.proxy(proxy)?, from: channel.next_seq() })
+        })
+    }
+
     /// Waits for up to `most`, until `awaited` has happened, its channel or proxy is gone, or leadership
-    /// changes. Returns false if this node's state shows nothing to wait for. That includes the jobs of a
-    /// best-effort channel.
+    /// changes. Returns false if this node's state shows nothing to wait for. On a follower, that includes
+    /// the jobs of a best-effort channel.
     pub async fn until(
         &self,
         channel: &Name,
@@ -115,26 +138,27 @@ impl Waits {
         let mut leadership = self.0.replica.leadership();
         leadership.get();
         let Some(mut waiter) = self.enter(channel, awaited)? else { return Ok(false) };
-        Ok(tokio::select! { biased;
-            _ = &mut waiter.woken => true,
-            now = leadership.changed() => now.is_some(),
-            () = tokio::time::sleep(most) => true,
-        })
+        tokio::select! { biased;
+            _ = &mut waiter.woken => {}
+            Some(_) = leadership.changed() => {}
+            () = tokio::time::sleep(most) => {}
+        }
+        Ok(true)
     }
 
-    /// Holds the machine's lock throughout, so that no change is missed.
+    /// Holds the machines' locks throughout, so that no change is missed.
     fn enter(&self, channel: &Name, awaited: Awaited) -> Result<Option<Waiter<'_>>, Rejection> {
         let shared = &*self.0;
-        shared.replica.read(|machine| {
-            let channel = machine.channel_by_name(channel).filter(|channel| {
-                awaited.is_announced(machine, channel.id())
-                    && !awaited.is_over(machine, channel.id())
+        shared.events.read_pair(|machines| {
+            let channel = machines.replicated().channel_by_name(channel).filter(|channel| {
+                (self.is_leader() || !channel.admission().best_effort)
+                    && !awaited.is_over(machines.of(channel.id()), channel.id())
             });
             let Some(channel) = channel else { return Ok(None) };
             let mut state = shared.state.lock();
             let (key, woken) = state.table.add(channel.id(), awaited).ok_or_else(too_many)?;
             if !std::mem::replace(&mut state.has_task, true) {
-                tokio::spawn(wake_waiters(Arc::downgrade(&self.0), shared.replica.changes()));
+                tokio::spawn(wake_waiters(Arc::downgrade(&self.0), shared.events.changes()));
             }
             Ok(Some(Waiter { shared, key, woken }))
         })
@@ -147,12 +171,12 @@ pub fn is_unambiguous(channel: &Channel, seq: Seq) -> bool {
 }
 
 /// Ends when nobody waits, so that commits then pay nothing.
-async fn wake_waiters(shared: Weak<Shared>, mut changes: Changes) {
+async fn wake_waiters(shared: Weak<Shared>, mut changes: impl Changes) {
     let mut budget = LOOKUPS_MAX;
     loop {
         let channels = changes.next().await;
-        let has_stopped = channels.is_empty();
-        for channel in channels {
+        let has_stopped = channels.is_none();
+        for channel in channels.unwrap_or_default() {
             let mut next = Some((channel, 0));
             while let Some(from) = next {
                 if budget == 0 {
@@ -160,7 +184,8 @@ async fn wake_waiters(shared: Weak<Shared>, mut changes: Changes) {
                     budget = LOOKUPS_MAX;
                 }
                 let Some(shared) = shared.upgrade() else { return };
-                next = shared.replica.read(|machine| {
+                next = shared.events.read_pair(|machines| {
+                    let machine = machines.of(channel);
                     let is_over = |awaited: &Awaited| awaited.is_over(machine, channel);
                     shared.state.lock().table.wake(from, &mut budget, is_over)
                 });

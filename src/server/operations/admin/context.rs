@@ -118,7 +118,7 @@ impl AdminContext {
     ) -> AdminContext {
         let leadership = options.replica.leadership();
         let leader_seen_at = parking_lot::Mutex::default();
-        let waits = Waits::new(options.replica.clone());
+        let waits = Waits::new(options.replica.clone(), options.transient.clone());
         let admin = AdminContext(Arc::new(Inner {
             options,
             access,

@@ -1,20 +1,17 @@
 //! Admin operations that read, await, list and cancel the events of subjects.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::context::AdminContext;
 use super::events::criteria;
 use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use super::scan::Candidates;
-use crate::core::machine::{Cancellation, Channel, Command, Machine, Proxy, Reply, SubjectKey};
+use crate::core::machine::{Cancellation, Channel, Command, Reply, SubjectKey};
 use crate::core::waits::Awaited;
-use crate::types::{ChannelId, Code, Name, Payload, Rejection, Seq, advice, limits};
+use crate::types::{Code, Name, Payload, Rejection, Seq, advice, limits};
 use crate::wire::admin::{Answer, EventPage, EventQuery, RetainedEvent, SubjectCancelled};
 
-/// The bounds of the pause between two lookups of what nothing announces. It grows with the time waited.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// How long a cancellation waits for the leader to skip its events.
 const SKIP_WAIT: Duration = Duration::from_secs(1);
 /// The most pending events that its answer names.
@@ -116,35 +113,14 @@ impl AdminContext {
         result.may_have_been_delivered =
             cancelled.is_some() && deliverable_from <= self.replica().now();
         if pending {
-            self.await_skips(channel, subject).await;
+            // The cancellation has taken effect, so a full table of waits only makes the answer earlier.
+            let _ = self.waits().until(name, Awaited::Skips { subject }, SKIP_WAIT).await;
         }
         result.pending = self
             .replica()
             .read(|machine| machine.pending_events(channel, subject).take(PENDING_MAX).collect());
         Ok(result)
     }
-
-    /// Waits until the subject's cancelled events are settled, except those with a lease on record.
-    async fn await_skips(&self, channel: ChannelId, subject: SubjectKey) {
-        let began = Instant::now();
-        let has_unskipped = |machine: &Machine| {
-            machine.pending_events(channel, subject).any(|seq| {
-                let is_idle = |proxy: &Proxy| {
-                    proxy.leases().get(seq).is_none_or(|record| record.holder.is_none())
-                };
-                machine.channel(channel).is_some_and(|channel| channel.is_cancelled(seq))
-                    && machine.waiting_proxies(channel, seq).any(is_idle)
-            })
-        };
-        while began.elapsed() < SKIP_WAIT && self.replica().read(has_unskipped) {
-            tokio::time::sleep(pause_after(began.elapsed())).await;
-        }
-    }
-}
-
-/// The pause before the next lookup of something that has been awaited for so long.
-pub(super) fn pause_after(waited: Duration) -> Duration {
-    (waited / 8).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 pub(super) fn subject_key(subject: &str) -> Result<SubjectKey, Rejection> {

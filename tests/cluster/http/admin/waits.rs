@@ -39,15 +39,17 @@ async fn woken_by(http: &Http, path: &str, change: &str) -> Vec<Answer> {
     tokio::time::timeout(WOKEN_WITHIN, answers).await.expect("the requests are woken")
 }
 
-async fn check_wake_ups(cluster: &Cluster, http: &Http) {
-    for line in [
-        "channel create c",
-        "qos set c keep_last=true",
-        "proxy create c w",
-        "pub c one",
-        "pub c two",
-    ] {
+/// Creates the channel `c` with this property, and its proxy `w`.
+async fn create_channel(cluster: &Cluster, property: &str) {
+    for line in ["channel create c", &format!("qos set c {property}"), "proxy create c w"] {
         cluster.lines(&Vec::from_iter(line.split(' '))).await;
+    }
+}
+
+async fn check_wake_ups(cluster: &Cluster, http: &Http) {
+    create_channel(cluster, "keep_last=true").await;
+    for data in ["one", "two"] {
+        cluster.lines(&["pub", "c", data]).await;
     }
     let publish = "POST /channels/c/events?subject=a three -> 200";
     for answer in woken_by(http, "subjects/a?", publish).await {
@@ -55,6 +57,12 @@ async fn check_wake_ups(cluster: &Cluster, http: &Http) {
     }
     let cancel = r#"POST /channels/c/proxies/w/jobs/cancel {"seqs":[1]} -> 200"#;
     for answer in woken_by(http, "proxies/w/jobs/status?id=1&seq=1&", cancel).await {
+        assert_eq!(answer.json(200)["phase"], "cancelled");
+    }
+    let publish_and_cancel = r#"
+        POST /channels/c/events four -> 200 {"accepted":[{"seq":4}]}
+        POST /channels/c/proxies/w/jobs/cancel {"seqs":[4]} -> 200"#;
+    for answer in woken_by(http, "proxies/w/jobs/status?id=4&", publish_and_cancel).await {
         assert_eq!(answer.json(200)["phase"], "cancelled");
     }
     let delete = "DELETE /channels/c/proxies/w -> 200";
@@ -76,4 +84,44 @@ async fn waits_hold_no_connection_and_are_woken_by_their_event_or_by_a_deletion(
 async fn a_follower_wakes_its_own_waits() {
     let cluster = cluster(3, &[]).await;
     check_wake_ups(&cluster, &follower(&cluster).await).await;
+}
+
+#[tokio::test]
+async fn the_end_of_a_best_effort_job_wakes_its_waits() {
+    let cluster = cluster(1, &[]).await;
+    let http = node(&cluster, 1);
+    create_channel(&cluster, "event_reliability=best_effort").await;
+    let published = run(&http, "POST /channels/c/events one -> 200").await;
+    let seq = &published["accepted"][0]["seq"];
+    let status = format!("proxies/w/jobs/status?id={seq}&seq={seq}&");
+    let cancel = format!(r#"POST /channels/c/proxies/w/jobs/cancel {{"seqs":[{seq}]}} -> 200"#);
+    for answer in woken_by(&http, &status, &cancel).await {
+        assert_eq!(answer.json(200)["phase"], "cancelled");
+    }
+}
+
+#[tokio::test]
+async fn a_cancellation_of_pending_events_is_woken_by_their_skip_or_their_lease() {
+    let cluster = cluster(1, &[]).await;
+    let http = node(&cluster, 1);
+    create_channel(&cluster, "on_same_subject=keep_latest").await;
+    // Each cancellation that is not woken takes a second.
+    let count = WOKEN_WITHIN.as_secs() + 1;
+    let waiting = (1..=count).map(|seq| {
+        format!(
+            r#"POST /channels/c/events?subject={seq} job -> 200
+            DELETE /channels/c/subjects/{seq} {{"pending":true}} -> 200 {{"pending":[]}}"#
+        )
+    });
+    let running = (count + 1..=2 * count).map(|seq| {
+        format!(
+            r#"POST /channels/c/events?subject={seq} job -> 200
+            POST /channels/c/proxies/w/pull {{"wait_ms":20000}} -> 200 {{"deliveries":[{{"seq":{seq}}}]}}
+            DELETE /channels/c/subjects/{seq} {{"pending":true}} -> 200 {{"pending":[{seq}]}}"#
+        )
+    });
+    for scripts in [Vec::from_iter(waiting), Vec::from_iter(running)] {
+        let script = scripts.join("\n");
+        tokio::time::timeout(WOKEN_WITHIN, run(&http, &script)).await.expect("they are woken");
+    }
 }

@@ -104,6 +104,7 @@ async fn await_job(
 ) -> Result<Answer<JobStatus>, ApiError> {
     let (mut wait, waits) = (Wait::begin(caller, wait_ms), &caller.api().options().waits);
     loop {
+        let next_event = waits.next_event(channel, proxy);
         let pending = {
             let there = wait.at_leader();
             let answer = caller.admin().job_status(channel, proxy, &job, results, there).await?;
@@ -113,10 +114,14 @@ async fn await_job(
             job.follow(&answer.value);
             answer.value.seq.filter(|_| answer.value.phase != JobPhase::Unknown)
         };
-        // Otherwise only a question that is open at the job's end can tell how it has ended.
-        let seq = pending.filter(|seq| waits.keeps_meaning(channel, *seq));
-        let end = seq.map(|seq| Awaited::JobEnd { proxy: proxy.clone(), seq });
-        wait.idle(channel, end).await?;
+        let awaited = match pending {
+            // Otherwise only a question that is open at the job's end can tell how it has ended.
+            Some(seq) => waits
+                .keeps_meaning(channel, seq)
+                .then(|| Awaited::JobEnd { proxy: proxy.clone(), seq }),
+            None => next_event,
+        };
+        wait.idle(channel, awaited).await?;
     }
 }
 

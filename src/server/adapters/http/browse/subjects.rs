@@ -97,6 +97,9 @@ async fn await_subject(
         }
         let event = Awaited::Subject { subject: SubjectKey::of(subject), after };
         wait.idle(channel, Some(event)).await?;
+        if wait.is_over_at_leader() {
+            return Ok(page);
+        }
     }
 }
 

@@ -16,13 +16,13 @@ use self::find::{Found, Stored};
 pub(super) use self::index::{ENTRIES_MAX, HISTORY_MAX, IdIndexes, MATCHES_MAX, Part};
 use super::context::AdminContext;
 use super::rejections::no_longer_leader;
-use super::subjects::pause_after;
 use crate::core::access::{Need, Principal};
 use crate::core::waits::Awaited;
 use crate::types::{JobState, Name, Rejection, Seq, Start, Timestamp, limits};
 use crate::wire::admin::{JobPhase, JobRef, JobStatus};
 
-/// The shortest pause between two searches for an awaited job that is unknown. It grows with the time waited.
+/// Any new event may be an awaited job that is unknown. So that a busy channel causes few searches, there is
+/// a pause after each but the first. It begins at this length, and doubles.
 const UNKNOWN_PAUSE: Duration = Duration::from_millis(100);
 
 impl AdminContext {
@@ -43,6 +43,9 @@ impl AdminContext {
         let place = Place { channel, proxy, results: results.as_ref() };
         let began = Instant::now();
         let wait = Duration::from_millis(wait_ms.min(limits::SUBJECT_WAIT_MS_MAX));
+        let left = || wait.saturating_sub(began.elapsed());
+        let mut pause = Duration::ZERO;
+        let mut next_event = self.waits().next_event(channel, proxy);
         let mut found = self.find_job(place, job).await?;
         loop {
             let id = found.id.clone();
@@ -53,19 +56,20 @@ impl AdminContext {
             {
                 while began.elapsed() < wait && self.is_pending(place, seq)? {
                     let end = Awaited::JobEnd { proxy: proxy.clone(), seq };
-                    let left = wait.saturating_sub(began.elapsed());
-                    if !self.waits().until(channel, end, left).await? {
-                        // Nothing announces the end of a best-effort job.
-                        tokio::time::sleep(pause_after(began.elapsed())).await;
-                    }
+                    self.waits().until(channel, end, left()).await?;
                 }
             } else if let Some(status) = self.describe_job(principal, place, found).await? {
                 if status.phase.has_ended() || began.elapsed() >= wait {
                     return Ok(status);
                 }
-                let pause = began.elapsed().max(UNKNOWN_PAUSE);
-                tokio::time::sleep(pause.min(wait.saturating_sub(began.elapsed()))).await;
+                tokio::time::sleep(pause.min(left())).await;
+                pause = (pause * 2).max(UNKNOWN_PAUSE);
+                if let Some(event) = next_event {
+                    self.waits().until(channel, event, left()).await?;
+                }
+                self.leadership().tenure.ok_or_else(no_longer_leader)?;
             }
+            next_event = self.waits().next_event(channel, proxy);
             // Once its event is gone, the request could mean another job.
             found = match pending {
                 Some(seq) => self.find_checked(place, &id, Some(seq)).await?,
