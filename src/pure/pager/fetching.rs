@@ -153,7 +153,7 @@ impl Pager {
 
     /// Drops the copies that readers have left behind, once there are many.
     pub(super) fn prune_copies(&mut self, round: &mut Round) {
-        let channels = round.machines.replicated().channels();
+        let channels = self.census.paged(round.machines.replicated());
         let pages = channels
             .flat_map(|channel| channel.sealed_from(0).map(move |sealed| (channel, sealed)));
         let pages: Vec<_> = pages.filter(|(_, sealed)| sealed.copies().len() > 0).collect();

@@ -1,7 +1,8 @@
 //! Decides which pages the leader seals and loads, and which of their records it copies.
 //!
 //! While the channels have more records in memory than the budget allows, the oldest pages of the largest
-//! channel are sealed (`sealing`). Records come back in three ways (`fetching`):
+//! channel are sealed (`sealing`). A long channel that grows has its newest pages sealed instead (`newest`). Records
+//! come back in three ways (`fetching`):
 //!
 //! - A *load* brings back a whole page, for a reader that goes through it or when trimming, a filter or a move
 //!   task needs it. Only so many pages stay loaded: the one that was used longest ago is sealed again.
@@ -17,6 +18,7 @@
 mod census;
 mod fetching;
 mod needs;
+mod newest;
 mod sealing;
 #[cfg(test)]
 mod tests;
@@ -25,6 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::census::Census;
 use self::fetching::{Want, Wants};
+use self::newest::LongChannels;
 use self::sealing::Fronts;
 use crate::dispatch::{Dispatcher, Readers, Shares};
 use crate::machine::{Channel, Command, Machine, Page, PageRecords, SealedPage};
@@ -72,6 +75,8 @@ pub enum TaskEnd {
 pub struct Budget {
     /// The records outside pages.
     pub records_max: u64,
+    /// The size of the cache of payloads.
+    pub cached_bytes: u64,
 }
 
 impl Budget {
@@ -131,6 +136,7 @@ pub struct Pager {
     census: Census,
     readers: Readers,
     fronts: Fronts,
+    long: LongChannels,
     /// The events whose records were not in memory when the tenure began. No earlier leader has them in flight.
     sealed_at_start: Option<BTreeMap<ChannelId, SeqRanges>>,
     /// The page that was last searched for unneeded copies.
@@ -165,7 +171,10 @@ impl Pager {
 
     /// Whether [`Pager::plan`] may have anything to do.
     pub fn is_due(&self, dispatcher: &Dispatcher, now: Timestamp) -> bool {
-        self.has_news || self.check_due <= now || dispatcher.has_page_reads()
+        self.has_news
+            || self.check_due <= now
+            || self.long.is_due(now)
+            || dispatcher.has_page_reads()
     }
 
     /// Returns the tasks to begin. Call it after a poll.
@@ -212,6 +221,8 @@ impl Pager {
             self.seal_loaded(&mut round);
             self.seal_new(&mut round);
             self.prune_copies(&mut round);
+        } else if self.long.is_due(now) {
+            self.seal_newest(&mut round);
         }
         self.fetch(&mut round);
         round.tasks

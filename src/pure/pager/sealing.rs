@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{PageTask, Pager, RETRY_MS, Round, SEALS_MAX, Work, needs};
+use super::census::Census;
+use super::{Budget, PageTask, Pager, RETRY_MS, Round, SEALS_MAX, Work, needs};
 use crate::machine::{Channel, Machine, Page};
 use crate::types::{ChannelId, Seq, SeqRange, Timestamp, limits};
 
@@ -28,16 +29,17 @@ impl Fronts {
         [channel.first_retained(), channel.history_start()]
     }
 
-    fn sample(&mut self, machine: &Machine, now: Timestamp) {
+    fn sample(&mut self, machine: &Machine, census: &Census, now: Timestamp) {
         if self.due <= now {
             self.due = now.plus_millis(SAMPLE_MS);
-            let fronts = machine.channels().map(|channel| (channel.id(), Fronts::of(channel)));
+            let large = census.large(machine).filter_map(|id| machine.channel(id));
+            let fronts = large.map(|channel| (channel.id(), Fronts::of(channel)));
             self.older = std::mem::replace(&mut self.newer, fronts.collect());
         }
     }
 
     /// Whether a front would be in a range within seconds, at its present speed.
-    fn reach(&self, channel: &Channel, range: SeqRange) -> bool {
+    pub fn reach(&self, channel: &Channel, range: SeqRange) -> bool {
         let older = self.older.get(&channel.id()).into_iter().flatten();
         let reaches = |(&then, now): (&Seq, Seq)| {
             then < now && now <= range.last && range.first <= now + (now - then)
@@ -47,7 +49,7 @@ impl Fronts {
 }
 
 impl Pager {
-    fn may_begin_seal(&self) -> bool {
+    pub(super) fn may_begin_seal(&self) -> bool {
         self.count_work(|work| matches!(work, Work::Seal(..))) < SEALS_MAX
     }
 
@@ -90,15 +92,14 @@ impl Pager {
     pub(super) fn seal_new(&mut self, round: &mut Round) {
         let machine = round.machines.replicated();
         let records_max = round.budget.records_max;
-        self.fronts.sample(machine, round.now);
-        if self.census.total() <= records_max {
-            return;
-        }
-        let mut channels = self.census.recount(machine);
+        self.fronts.sample(machine, &self.census, round.now);
+        let is_exceeded = self.census.total() > records_max;
+        let mut channels = if is_exceeded { self.census.recount(machine) } else { Vec::new() };
+        self.find_long(round);
+        self.seal_newest(round);
         channels.sort_by_key(|(records, _)| std::cmp::Reverse(*records));
-        let records = self.census.total();
-        let excess =
-            |pager: &Pager| records.saturating_sub(records_max + pager.records_under_way());
+        let budget = round.budget;
+        let excess = |pager: &Pager| pager.excess(budget);
         self.is_active |= excess(self) > 0;
         if excess(self) == 0 || round.now < self.seal_from {
             return;
@@ -116,7 +117,7 @@ impl Pager {
                     if !(spares_fronts && self.fronts.reach(channel, range))
                         && may_become_page(round, channel, range)
                     {
-                        self.seal(round, channel, range, events);
+                        self.seal(round, channel, range, events.min(range.len()));
                     }
                 }
             }
@@ -125,6 +126,13 @@ impl Pager {
             }
         }
         self.seal_from = round.now.plus_millis(RETRY_MS);
+    }
+
+    /// The records beyond the budget that no seal is taking out of memory yet.
+    pub(super) fn excess(&self, budget: Budget) -> u64 {
+        self.census
+            .total()
+            .saturating_sub(budget.records_max.saturating_add(self.records_under_way()))
     }
 
     fn records_under_way(&self) -> u64 {
@@ -136,7 +144,13 @@ impl Pager {
 
     /// Begins to seal a range with about so many `new` records, unless a part of it has a task, or a new page
     /// would need too many copies.
-    fn seal(&mut self, round: &mut Round, channel: &Channel, range: SeqRange, new: u64) -> bool {
+    pub(super) fn seal(
+        &mut self,
+        round: &mut Round,
+        channel: &Channel,
+        range: SeqRange,
+        new: u64,
+    ) -> bool {
         let id = channel.id();
         let is_busy =
             self.work.range((id, 0)..=(id, range.last)).any(|((_, first), work)| match work {
@@ -160,7 +174,7 @@ impl Pager {
 }
 
 /// Whether a range may become a page. Its delayed events need copies, and so does an order by rank.
-fn may_become_page(round: &Round, channel: &Channel, range: SeqRange) -> bool {
+pub(super) fn may_become_page(round: &Round, channel: &Channel, range: SeqRange) -> bool {
     let machine = round.machines.replicated();
     let last_start = channel.last_start_in(range);
     let have_all_started = last_start == Timestamp(0)

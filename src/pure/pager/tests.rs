@@ -19,6 +19,8 @@ use crate::types::{
 };
 
 const BUDGET: u64 = 16;
+/// With such a cache, the oldest events are sealed.
+const BUDGET_OF_OLDEST: Budget = Budget { records_max: BUDGET, cached_bytes: u64::MAX };
 const HOUR: (QosKey, i64) = (QosKey::RETENTION, 3_600_000);
 
 struct Leader {
@@ -60,7 +62,7 @@ impl Leader {
             event.header.variable.push(("key".into(), Value::Int((seq % 5) as i64)));
             publish(&mut world, &[event]);
         }
-        let mut leader = Leader::of(world, Budget { records_max: BUDGET });
+        let mut leader = Leader::of(world, BUDGET_OF_OLDEST);
         leader.run_for(15_000);
         leader.most_in_memory = 0;
         leader
@@ -243,7 +245,7 @@ fn a_check_visits_no_channel_that_is_unchanged_and_has_no_page() {
             let name = format!("other-{number}").parse().unwrap();
             world.apply(Command::CreateChannel { name, qos: Default::default() }).unwrap();
         }
-        let mut leader = Leader::of(world, Budget { records_max: BUDGET });
+        let mut leader = Leader::of(world, BUDGET_OF_OLDEST);
         leader.run_for(1_000);
         let before = leader.pager.census.visits;
         for _ in 0..8 {
@@ -254,6 +256,31 @@ fn a_check_visits_no_channel_that_is_unchanged_and_has_no_page() {
         leader.pager.census.visits - before
     };
     assert_eq!((visits(10), visits(100)), (8, 8));
+}
+
+#[test]
+fn a_growing_history_has_its_newest_events_sealed_as_soon_as_they_fill_a_page() {
+    let budget = Budget { records_max: 256, cached_bytes: 0 };
+    let mut world = world_with(&[HOUR]);
+    world.apply(Command::BeginProtocol18).unwrap();
+    let mut leader = Leader::of(world, budget);
+    leader.attach(0, Attachment::Durable(PROXY), 10_000);
+    leader.run_for(15_000);
+    let mut unsealed_max = 0;
+    for seq in 1..=1_000 {
+        publish(&mut leader.world, &[event("", 0)]);
+        leader.run_for(20);
+        let found = channel(&leader.world);
+        if seq > 400 {
+            let newest = found.sealed_from(0).last().unwrap();
+            unsealed_max = unsealed_max.max(seq - newest.page.range.last);
+            assert!(found.records_in_memory() <= budget.records_max + budget.page_events());
+        }
+    }
+    assert!(unsealed_max <= budget.page_events(), "{unsealed_max}");
+    let oldest = channel(&leader.world).sealed_from(0).filter(|of| of.page.range.last < 200);
+    assert!(oldest.count() <= 2, "the oldest events would be written a third time");
+    assert_eq!((leader.received(0), leader.costs.loads), (Vec::from_iter(1..=1_000), 0));
 }
 
 #[test]

@@ -14,6 +14,12 @@ impl Channel {
         self.slots.pages.sealed_from(from)
     }
 
+    /// The sealed pages that have an event of this time or a later one, the newest first.
+    pub fn sealed_since(&self, since: Timestamp) -> impl Iterator<Item = &Page> {
+        let pages = self.slots.pages.sealed.values().rev().map(|sealed| &sealed.page);
+        pages.take_while(move |page| page.last_accepted >= since)
+    }
+
     /// The sealed page whose range has this sequence.
     pub fn sealed_at(&self, seq: Seq) -> Option<&SealedPage> {
         self.slots.pages.sealed_at(seq)
@@ -103,7 +109,16 @@ impl Channel {
 
     /// The ranges that would make new pages of about `events` events, the oldest first.
     pub(crate) fn page_ranges(&self, events: u64) -> impl Iterator<Item = SeqRange> {
-        self.slots.page_ranges(events)
+        self.page_ranges_from(0, events)
+    }
+
+    /// The same without the chunks before that of `from`.
+    pub(crate) fn page_ranges_from(
+        &self,
+        from: Seq,
+        events: u64,
+    ) -> impl Iterator<Item = SeqRange> {
+        self.slots.page_ranges(from, events)
     }
 
     /// Whether it has reached the limit on types.

@@ -21,7 +21,9 @@ use crate::types::{
 };
 
 /// `TWIN_SEEDS` asks for others. The single ones have found faults.
-const SEEDS: &str = "0..60 79 89 95 158 163 201 217 239 249 366 372";
+const SEEDS: &str = "0..60 79 89 95 158 163 201 217 239 249 366 372 1000..1030";
+/// From this seed on, the newest events are sealed where that is possible.
+const SEEDS_OF_NEWEST: u64 = 1000;
 const STEPS: usize = 80;
 const NUMBERS: [i64; 9] = [0, 1, 2, 5, 40, 150, 3000, 100_000, 1 << 30];
 /// Consumers 1 and 2 read these proxies, and consumer 3 is a plain subscriber.
@@ -55,7 +57,7 @@ impl Leader {
     fn twin(settings: &[(QosKey, i64)], records_max: u64) -> Leader {
         let mut world = world_with(settings);
         world.apply(Command::BeginProtocol18).unwrap();
-        Leader::of(world, Budget { records_max })
+        Leader::of(world, Budget { records_max, cached_bytes: u64::MAX })
     }
 
     fn proxy_of(&self, key: u64) -> Option<ProxyId> {
@@ -281,6 +283,9 @@ fn compare(seed: u64) -> Result<Costs, String> {
     let mut twins =
         [rng.choice([16, 64, 256]).unwrap(), u64::MAX / 2].map(|max| Leader::twin(&[history], max));
     for twin in &mut twins {
+        if seed >= SEEDS_OF_NEWEST {
+            twin.budget.cached_bytes = 0;
+        }
         add_proxy(&mut twin.world, Subscription::default());
     }
     for number in 0..STEPS {

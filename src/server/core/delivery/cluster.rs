@@ -42,7 +42,7 @@ pub trait Cluster: Clone + Send + Sync + 'static {
 
     /// What may stay in memory.
     fn page_budget(&self) -> Budget {
-        Budget { records_max: u64::MAX }
+        Budget { records_max: u64::MAX, cached_bytes: u64::MAX }
     }
 
     /// The refusal of a command with events while memory is short. The log applies it by itself.

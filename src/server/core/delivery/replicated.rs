@@ -28,7 +28,7 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
     }
 
     fn page_budget(&self) -> Budget {
-        Budget { records_max: self.records_max() }
+        Budget { records_max: self.records_max(), cached_bytes: self.cached_bytes_max() }
     }
 
     fn refuse_for_memory(&self, command: &Command) -> Option<Rejection> {

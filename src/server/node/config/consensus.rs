@@ -42,7 +42,7 @@ pub struct ConsensusSettings {
     /// The time within which removed and expired events leave the node's files. Zero means no limit.
     #[serde(with = "duration")]
     pub erase_within: Duration,
-    /// The records of retained events that stay in memory. Beyond them, the leader moves the oldest to disk.
+    /// The records of retained events that stay in memory. Beyond them, the leader moves some to disk.
     pub event_records_max: u64,
 }
 

@@ -16,12 +16,13 @@ use crate::machine::channel::sealed::SealedPage;
 use crate::machine::channel::slot::{Slot, Tally};
 use crate::machine::channel::waits::Waits;
 use crate::machine::old_rules::OldRule;
-use crate::types::{PayloadKey, Provenance, Seq, SeqRange, SeqRanges, Timestamp, TypeId};
+use crate::types::{PayloadKey, Provenance, Seq, SeqRange, SeqRanges, Timestamp, TypeId, limits};
 
 /// The most chunks in a page's range. Only a page of scattered events spans so many.
 const PAGE_CHUNKS_MAX: u64 = 1024;
-/// A page ends with the chunk that brings its events to this size.
-const PAGE_BYTES_TARGET: u64 = 256 << 20;
+/// A page ends with the chunk that brings its events to this size. It then still fits into the cache of
+/// payloads, from which its file can be written, and into one file.
+const PAGE_BYTES_TARGET: u64 = limits::LOG_TAIL_BYTES as u64 / 4 * 3;
 /// The chunks between two pages become a page if they have one of this many parts of a full one.
 const REST_PARTS: u64 = 16;
 
@@ -64,9 +65,9 @@ impl Slots {
         chunk.tally(first_of(number) >= self.history_start)
     }
 
-    /// The ranges that would make new pages of about `events` events, ascending.
-    pub fn page_ranges(&self, events: u64) -> impl Iterator<Item = SeqRange> + '_ {
-        let mut chunks = self.chunks.iter().peekable();
+    /// The ranges that would make new pages of about `events` events, ascending from the chunk of `from`.
+    pub fn page_ranges(&self, from: Seq, events: u64) -> impl Iterator<Item = SeqRange> + '_ {
+        let mut chunks = self.chunks.range(place(from).0..).peekable();
         let is_free = move |number: u64| {
             let range = SeqRange { first: first_of(number), last: last_of(number) };
             range.last < self.next_seq

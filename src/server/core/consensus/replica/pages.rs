@@ -72,6 +72,11 @@ impl<E: RaftRuntime> Replica<E> {
         if self.lacks_memory().is_some() { most / 4 } else { most }
     }
 
+    /// The size of the cache of payloads.
+    pub(crate) fn cached_bytes_max(&self) -> u64 {
+        self.shared().payloads.cache.bytes_max()
+    }
+
     pub(crate) fn page_counts(&self) -> PageCounts {
         let Paging { loaded, unreadable, seals_refused, .. } = &self.0.paging;
         PageCounts {
