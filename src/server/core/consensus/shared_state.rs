@@ -20,7 +20,9 @@ use super::catch_up::throttle::Throttle;
 use super::changes::ChangeHub;
 use super::divergence::CommittedLog;
 use super::payload::lookup::Payloads;
-use super::payload::spilling::{ChannelsToSave, channels_to_spill, scattered_channels};
+use super::payload::spilling::{
+    ChannelsToSave, channels_to_spill, pages_to_write, scattered_channels,
+};
 use super::snapshot::marks::Marks;
 use super::snapshot::transfers::Transfers;
 
@@ -72,6 +74,8 @@ pub(super) struct SharedState {
     /// `applied_bytes` when the last finished snapshot was begun.
     stored_bytes: AtomicU64,
     growth_max: u64,
+    /// The last entry of the snapshot that was begun last.
+    begun_index: AtomicU64,
     /// The [`snapshot_interval`] for the state of the newest snapshot.
     interval: AtomicU64,
     /// The last snapshot failed for lack of disk space.
@@ -128,6 +132,7 @@ impl SharedState {
             last_node: AtomicU64::new(0),
             applied_bytes: AtomicU64::new(0),
             covered_bytes: AtomicU64::new(0),
+            begun_index: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),
             growth_max,
             interval: AtomicU64::new(growth_max),
@@ -226,11 +231,17 @@ impl SharedState {
             spilled.clear();
         }
         let scattered = &scattered_channels(&machine, &evicted) - &spilled;
+        // The snapshot that was begun last stores the older events itself, so their spill segments are
+        // mostly deleted before they reach the disk. Spilling that has fallen behind waits for no sync at all.
+        let is_behind = self.payloads.cache.is_eviction_behind();
+        let unsynced_up_to =
+            if is_behind { u64::MAX } else { self.begun_index.load(Ordering::Relaxed) };
+        let pages = pages_to_write(&machine, &spilled, &evicted, unsynced_up_to);
         drop(machine);
         if spilled.is_empty() && scattered.is_empty() {
             return self.payloads.cache.finish_eviction(&evicted);
         }
-        let channels = ChannelsToSave { spilled, scattered };
+        let channels = ChannelsToSave { spilled, scattered, pages, unsynced_up_to };
         let (shared, env) = (self.clone(), env.clone());
         env.clone().spawn(async move {
             env.blocking(move || shared.payloads.save_evicted(evicted, &channels)).await;
@@ -278,6 +289,7 @@ impl SharedState {
     pub fn snapshot_begins(&self) {
         let (index, bytes) = (self.read().applied(), self.applied_bytes());
         self.covered_bytes.store(bytes, Ordering::Relaxed);
+        self.begun_index.store(index, Ordering::Relaxed);
         self.checkpoints.store(0, Ordering::Relaxed);
         self.marks.lock().note(index, bytes);
     }

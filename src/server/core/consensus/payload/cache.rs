@@ -110,6 +110,11 @@ impl PayloadCache {
         Some(inner.evicted.list.iter().map(|(index, entry)| (*index, entry.clone())).collect())
     }
 
+    /// Whether half of the room for entries that wait for their eviction is taken.
+    pub fn is_eviction_behind(&self) -> bool {
+        self.lock().evicted.bytes > 2 * self.batch_bytes()
+    }
+
     /// Drops a batch whose eviction is complete.
     pub fn finish_eviction(&self, gone: &Evicted) {
         let Some((last, _)) = gone.last() else { return };

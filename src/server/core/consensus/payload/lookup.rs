@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use crate::core::machine::Batch;
-use crate::core::storage::{EventStore, LogStore, SpillSegments, StorageError};
+use crate::core::machine::{Batch, page_runs};
+use crate::core::storage::{EventStore, Keys, LogStore, SpillSegments, StorageError};
 use crate::support::log::debug;
 use crate::types::{Payload, PayloadKey};
 
@@ -71,6 +71,12 @@ pub(crate) struct Payloads {
     pub store: EventStore,
 }
 
+/// The keys of the events in a page's records.
+pub(crate) fn page_keys(records: &Payload) -> Option<Keys> {
+    let runs = page_runs(&records.event.body())?;
+    Some(Keys::of_runs(runs.into_iter().map(|run| (run.first, run.count))))
+}
+
 /// Reads the keys at the indexes `pending` into `found`, and removes from `pending` those found.
 fn fill(
     found: &mut [Option<Payload>],
@@ -96,9 +102,8 @@ impl Payloads {
         Payloads { cache, spill, log, store }
     }
 
-    /// Reads payloads wherever they are; blocks on the disk. Each block and each entry is read once,
-    /// whatever the order of the keys.
-    pub fn read(&self, keys: &[PayloadKey]) -> Vec<Result<Payload, PayloadError>> {
+    /// Reads payloads from everywhere but the log. Also returns the indexes of the others, by ascending key.
+    fn read_outside_log(&self, keys: &[PayloadKey]) -> (Vec<Option<Payload>>, Vec<usize>) {
         let mut pending: Vec<usize> = (0..keys.len()).collect();
         // The keys are usually a few ascending runs, which a stable sort exploits.
         pending.sort_by_key(|slot| keys[*slot]);
@@ -113,6 +118,13 @@ impl Payloads {
         fill(&mut found, &mut pending, keys, |keys| self.spill.read_all(keys));
         // The event store is faster to read than a log database, so try it first.
         fill(&mut found, &mut pending, keys, stored);
+        (found, pending)
+    }
+
+    /// Reads payloads wherever they are; blocks on the disk. Each block and each entry is read once,
+    /// whatever the order of the keys.
+    pub fn read(&self, keys: &[PayloadKey]) -> Vec<Result<Payload, PayloadError>> {
+        let (mut found, pending) = self.read_outside_log(keys);
         let mut failed = BTreeMap::new();
         let (mut last, mut full) = (None, false);
         for slot in pending {
@@ -138,18 +150,39 @@ impl Payloads {
 
     /// Saves the evicted events that will be read again, and ends their eviction. Blocks.
     pub fn save_evicted(&self, evicted: Evicted, channels: &ChannelsToSave) {
+        let in_pages =
+            Vec::from_iter(channels.pages.iter().filter_map(|page| self.save_page(*page)));
+        let in_pages = Keys::union(&in_pages);
+        let covered = self.store.current().map(|current| current.last.index);
         let events_of = |channels| {
-            let events = evicted.iter().flat_map(|(index, entry)| {
+            let unsaved = evicted.iter().filter(|(index, _)| Some(*index) > covered);
+            let events = unsaved.flat_map(|(index, entry)| {
                 let keyed = |(position, payload)| (PayloadKey { index: *index, position }, payload);
                 entry.payloads_of(channels).map(keyed)
             });
-            events.collect()
+            events.filter(|(key, _)| !in_pages.contains(*key)).collect()
         };
         self.cache.keep_scattered(events_of(&channels.scattered));
-        if let Err(error) = self.spill.put(&events_of(&channels.spilled)) {
+        let mut unsynced: BTreeMap<_, _> = events_of(&channels.spilled);
+        let last = PayloadKey { index: channels.unsynced_up_to, position: u32::MAX };
+        let synced = unsynced.split_off(&last);
+        if let Err(error) = self.spill.put(&unsynced).and_then(|()| self.spill.put_synced(&synced))
+        {
             debug!(%error, "cannot spill evicted events; the log still has them");
         }
         self.cache.finish_eviction(&evicted);
+    }
+
+    /// Gives a page its files, and returns the keys of its events. If that fails, the snapshot tries again.
+    fn save_page(&self, (page, bytes): (PayloadKey, u64)) -> Option<Keys> {
+        // Reading the log would take so long that further entries left the cache unsaved.
+        let read = |keys: &[PayloadKey]| self.read_outside_log(keys).0;
+        let keys = page_keys(&read(&[page]).pop()??)?;
+        let written = self.spill.put_page(page, (&keys, bytes), &read);
+        written
+            .inspect_err(|error| debug!(%error, "cannot write a page file"))
+            .ok()?
+            .then_some(keys)
     }
 
     /// Reads from the cache and the log only, to repair events that are corrupt in the event store.

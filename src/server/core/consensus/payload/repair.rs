@@ -17,6 +17,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 
 use super::fetch::{Fits, fetch};
+use super::lookup::page_keys;
 use crate::core::consensus::snapshot::build::live_keys;
 use crate::core::storage::{CorruptFile, CorruptSegment, EventStore, Keys, PageFile, StorageError};
 use crate::support::log::{error, warn};
@@ -30,7 +31,6 @@ use crate::core::consensus::peer::link::Link;
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::consensus::raft::instance::Raft;
 use crate::core::consensus::shared_state::SharedState;
-use crate::core::consensus::snapshot::pages::page_keys;
 
 /// Longest wait for a fetch. It allows for a busy disk, and for the slowest supported link being
 /// shared with the answers of other members.

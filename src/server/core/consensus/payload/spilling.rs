@@ -7,10 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::cache::Evicted;
 use crate::core::machine::{Channel, Command, Machine};
-use crate::types::ChannelId;
+use crate::types::{ChannelId, PayloadKey, limits};
 
 /// A channel's events are scattered if they are at most this fraction of the evicted bytes.
 const SCATTERED_ONE_IN: usize = 8;
+/// A larger page is left to the snapshot, because no other batch is evicted while it is written.
+const WRITTEN_PAGE_BYTES_MAX: u64 = 4 * limits::EVICTION_BYTES as u64;
 
 /// The channels whose events in an evicted batch are saved.
 pub(crate) struct ChannelsToSave {
@@ -19,6 +21,24 @@ pub(crate) struct ChannelsToSave {
     /// Their events stay in memory. They are few, but lie among those of busy channels in every
     /// database of the log, and opening a database costs as much as reading all of it.
     pub scattered: BTreeSet<ChannelId>,
+    /// The ids and sizes of the pages of the spilled channels whose events go straight to their files.
+    pub pages: Vec<(PayloadKey, u64)>,
+    /// The events up to this entry are spilled without a sync.
+    pub unsynced_up_to: u64,
+}
+
+/// The pages of these channels that have evicted or newer events, and were sealed after entry `after`.
+pub(crate) fn pages_to_write(
+    machine: &Machine,
+    channels: &BTreeSet<ChannelId>,
+    evicted: &Evicted,
+    after: u64,
+) -> Vec<(PayloadKey, u64)> {
+    let Some((_, oldest)) = evicted.first() else { return Vec::new() };
+    let channels = channels.iter().filter_map(|id| machine.channel(*id));
+    let pages = channels.flat_map(|channel| channel.sealed_since(oldest.batch.stamp));
+    let pages = pages.filter(|page| page.id.index > after && page.bytes <= WRITTEN_PAGE_BYTES_MAX);
+    pages.map(|page| (page.id, page.bytes)).collect()
 }
 
 /// The channels with scattered events in `evicted` that may still be retained.

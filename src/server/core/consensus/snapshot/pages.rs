@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::io;
 
 use super::sources::Sources;
-use crate::core::machine::{Machine, page_runs};
+use crate::core::consensus::payload::lookup::page_keys;
+use crate::core::machine::Machine;
 use crate::core::storage::{Keys, SnapshotWriter};
-use crate::types::{Payload, PayloadKey};
+use crate::types::PayloadKey;
 
 /// The bytes of new page files after which a snapshot leaves the rest to the next one, unless the log grows
 /// more between two. Meanwhile the log cannot be purged, and an upgraded cluster has all its history to copy.
@@ -36,12 +37,6 @@ pub(super) fn ended_pages(machine: &Machine) -> impl Fn(PayloadKey) -> bool + us
     move |page| page.index <= applied && !live.contains(&page)
 }
 
-/// The keys of the events in a page's records.
-pub(crate) fn page_keys(records: &Payload) -> Option<Keys> {
-    let runs = page_runs(&records.event.body())?;
-    Some(Keys::of_runs(runs.into_iter().map(|run| (run.first, run.count))))
-}
-
 /// Adds the files of the machine's pages to a snapshot, and writes those that are new.
 pub(super) fn add_pages(
     machine: &Machine,
@@ -56,7 +51,9 @@ pub(super) fn add_pages(
     let mut has_damaged = false;
     let mut written = 0;
     for (_, page) in machine.pages() {
-        if writer.keep_page(page.id) {
+        if writer.keep_page(page.id)
+            || sources.spill.is_some_and(|spill| writer.adopt_page(spill, page.id))
+        {
             continue;
         }
         let records = match (sources.read)(&[page.id]).remove(0) {

@@ -2,8 +2,13 @@
 //!
 //! An evicted event that a consumer still waits for will probably be read soon, and be relocated by
 //! the next snapshot. Writing it to a segment at once saves reading it from the log twice, entry by
-//! entry. Spill segments are neither synced nor listed in the manifest until a snapshot adopts
-//! them. A crash loses them, but the log still has their events.
+//! entry. Spill segments are not listed in the manifest until a snapshot adopts them. A crash
+//! loses them, but the log still has their events.
+//!
+//! Most are synced in pieces while they are written. A snapshot that synced them all at once would hold up
+//! the syncs of the log.
+//!
+//! Events that are sealed by then go to their page's files instead, which the next snapshot lists.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,9 +17,11 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::keys::Keys;
 use super::orphans::OrphanFiles;
+use super::pages::{ReadPayloads, WrittenPage};
 use super::segment::Segment;
 use super::store::EventStore;
 use crate::core::storage::error::StorageError;
+use crate::support::env::disk::Disk;
 use crate::types::limits::SPILL_BYTES_MAX;
 use crate::types::{Payload, PayloadKey};
 
@@ -22,6 +29,9 @@ use crate::types::{Payload, PayloadKey};
 pub struct SpillSegments {
     store: EventStore,
     segments: Mutex<Vec<SpillSegment>>,
+    pages: Mutex<Vec<WrittenPage>>,
+    /// Held while a page is written, so that a snapshot waits for it and does not write it too.
+    writing_page: Mutex<()>,
 }
 
 /// One spill segment. Its file is deleted with the last clone, unless it has become live.
@@ -34,25 +44,78 @@ pub(super) struct SpillSegment {
 impl SpillSegments {
     /// Creates an empty set for `store`.
     pub fn new(store: EventStore) -> SpillSegments {
-        SpillSegments { store, segments: Mutex::default() }
+        let (segments, pages, writing_page) = Default::default();
+        SpillSegments { store, segments, pages, writing_page }
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<SpillSegment>> {
         self.segments.lock()
     }
 
-    /// Total size of the spill segments.
-    pub fn bytes(&self) -> u64 {
-        self.lock().iter().map(|spilled| spilled.segment.info.file.len).sum()
+    /// The spill segments and the page files.
+    fn all(&self) -> Vec<Arc<Segment>> {
+        let mut all = Vec::from_iter(self.lock().iter().map(|spilled| spilled.segment.clone()));
+        all.extend(self.pages.lock().iter().flat_map(WrittenPage::segments).cloned());
+        all
     }
 
-    /// Writes events as a new segment. Does nothing once the set holds [`SPILL_BYTES_MAX`].
+    /// Total size of the spill segments and the page files.
+    pub fn bytes(&self) -> u64 {
+        self.all().iter().map(|segment| segment.info.file.len).sum()
+    }
+
+    /// Writes the files of a page, unless the set has them or holds [`SPILL_BYTES_MAX`]. Returns whether it has
+    /// them now.
+    pub(crate) fn put_page(
+        &self,
+        page: PayloadKey,
+        events: (&Keys, u64),
+        read: &ReadPayloads,
+    ) -> Result<bool, StorageError> {
+        if self.page(page).is_some() {
+            return Ok(true);
+        }
+        if self.bytes() >= SPILL_BYTES_MAX {
+            return Ok(false);
+        }
+        let _writing = self.writing_page.lock();
+        let written = self.store.write_page(page, events, read)?;
+        Ok(written.map(|written| self.pages.lock().push(written)).is_some())
+    }
+
+    /// The files that [`SpillSegments::put_page`] has written for a page.
+    pub(super) fn page(&self, page: PayloadKey) -> Option<WrittenPage> {
+        let _writing = self.writing_page.lock();
+        self.pages.lock().iter().find(|written| written.id == page).cloned()
+    }
+
+    /// Writes events as a new segment, without a sync. Does nothing once the set holds [`SPILL_BYTES_MAX`].
     pub fn put(&self, events: &BTreeMap<PayloadKey, Payload>) -> Result<(), StorageError> {
+        self.put_with(events, Segment::write_unsynced)
+    }
+
+    /// Does the same, and syncs the segment piece by piece.
+    pub(crate) fn put_synced(
+        &self,
+        events: &BTreeMap<PayloadKey, Payload>,
+    ) -> Result<(), StorageError> {
+        self.put_with(events, Segment::write)
+    }
+
+    fn put_with(
+        &self,
+        events: &BTreeMap<PayloadKey, Payload>,
+        write: impl Fn(
+            &dyn Disk,
+            String,
+            &BTreeMap<PayloadKey, Payload>,
+        ) -> Result<Segment, StorageError>,
+    ) -> Result<(), StorageError> {
         if events.is_empty() || self.bytes() >= SPILL_BYTES_MAX {
             return Ok(());
         }
         let file = OrphanFiles::of(&self.store);
-        let segment = Segment::write_unsynced(self.store.disk(), file.segment_name(), events)?;
+        let segment = write(self.store.disk(), file.segment_name(), events)?;
         self.lock().push(SpillSegment { segment: Arc::new(segment), _file: file });
         Ok(())
     }
@@ -61,11 +124,12 @@ impl SpillSegments {
     /// is discarded, so that the next snapshot takes its events from the log. Fastest with
     /// ascending keys.
     pub fn read_all(&self, keys: &[PayloadKey]) -> Vec<Option<Payload>> {
-        let spilled = self.lock().clone();
-        if spilled.is_empty() {
+        // The clones keep the files during the read.
+        let _files = (self.lock().clone(), self.pages.lock().clone());
+        let segments = self.all();
+        if segments.is_empty() {
             return vec![None; keys.len()];
         }
-        let segments: Vec<_> = spilled.iter().map(|spilled| spilled.segment.clone()).collect();
         let read = |(found, key): (Result<_, _>, &PayloadKey)| {
             if found.is_err() {
                 self.give_up(|segment| segment.keys.contains(*key));
@@ -105,7 +169,9 @@ impl SpillSegments {
     fn give_up(&self, goes: impl Fn(&Segment) -> bool) {
         let gone: Vec<SpillSegment> =
             self.lock().extract_if(.., |one| goes(&one.segment)).collect();
-        // Drop them outside the lock, because that deletes files.
-        drop(gone);
+        let is_gone = |page: &mut WrittenPage| page.segments().any(|segment| goes(segment));
+        let pages: Vec<WrittenPage> = self.pages.lock().extract_if(.., is_gone).collect();
+        // Drop them outside the locks, because that deletes files.
+        drop((gone, pages));
     }
 }

@@ -275,12 +275,12 @@ impl EventStore {
         FileGuard { store: self.clone(), files }
     }
 
-    /// Whether a pin keeps a file that is no longer live.
+    /// Whether a pin keeps a file that is no longer live. That of a page newer than the snapshot is not yet.
     pub(super) fn has_pinned_leftovers(&self) -> bool {
         let pins = self.0.pins.lock();
         let state = self.state();
         let live = state.name_set();
-        pins.keys().any(|name| !live.contains(name.as_str()))
+        pins.keys().any(|name| !live.contains(name.as_str()) && !state.awaits(name))
     }
 
     /// Adds received segments of an incoming snapshot to the manifest.

@@ -25,7 +25,7 @@ pub struct SnapshotWriter {
     pub(super) store: EventStore,
     pub(super) pages: Vec<PageFile>,
     /// Keep the new page files until the commit.
-    pub(super) page_pins: Vec<FileGuard>,
+    pub(super) page_pins: Vec<Arc<FileGuard>>,
     segments: SegmentWriter,
     orphans: Arc<OrphanFiles>,
     /// Adopted spill segments. Holding them keeps their files until the commit.

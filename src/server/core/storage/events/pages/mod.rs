@@ -17,6 +17,7 @@ use super::store::{EventStore, State};
 use crate::types::PayloadKey;
 
 pub(super) use read::PageIndexes;
+pub(super) use write::{ReadPayloads, WrittenPage};
 
 /// One file of a page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -43,7 +43,7 @@ impl EventStore {
         let name = file.name();
         self.diagnosed(name, &[]);
         let draft = OrphanFiles::of(self);
-        let written = write_draft(&draft, payloads)?;
+        let written = write_draft(&draft, payloads)?.info;
         if (written.file.len, written.file.crc) != (file.info.file.len, file.info.file.crc) {
             self.repair_failed(name);
             return Err(StorageError::corrupt(name, "the copies of its events differ from them"));

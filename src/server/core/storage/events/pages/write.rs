@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use super::super::files;
 use super::super::keys::Keys;
-use super::super::manifest::SegmentInfo;
 use super::super::orphans::OrphanFiles;
 use super::super::segment::Segment;
+use super::super::spill::SpillSegments;
+use super::super::store::{EventStore, FileGuard};
 use super::super::writer::SnapshotWriter;
 use super::{PageFile, name_of};
 use crate::core::storage::error::StorageError;
@@ -94,31 +95,70 @@ impl SnapshotWriter {
     pub(crate) fn write_page(
         &mut self,
         page: PayloadKey,
-        (events, bytes): (&Keys, u64),
+        events: (&Keys, u64),
         read: &ReadPayloads,
     ) -> Result<bool, StorageError> {
-        // The snapshot itself needs room too.
-        if self.store.free_bytes()?
-            < bytes.saturating_mul(2).saturating_add(SNAPSHOT_FREE_BYTES_MIN)
-        {
-            return Ok(false);
-        }
-        let written = match self.write_files(page, events, read) {
-            Err(error) if error.is_full() => None,
-            other => other?,
-        };
-        let is_written = written.is_some();
-        self.pages.extend(written.into_iter().flatten());
-        Ok(is_written)
+        let written = self.store.write_page(page, events, read)?;
+        Ok(written.inspect(|written| self.add_page(written)).is_some())
     }
 
-    fn write_files(
-        &mut self,
+    /// Takes over the files that were written for a page when it left the cache. Returns false if there are none.
+    pub(crate) fn adopt_page(&mut self, spill: &SpillSegments, page: PayloadKey) -> bool {
+        spill.page(page).inspect(|written| self.add_page(written)).is_some()
+    }
+
+    fn add_page(&mut self, written: &WrittenPage) {
+        self.pages.extend(written.parts.iter().map(|part| part.file.clone()));
+        self.page_pins.extend(written.parts.iter().map(|part| part.pin.clone()));
+    }
+}
+
+/// The synced files of a page that no snapshot lists yet.
+#[derive(Clone)]
+pub(in crate::core::storage::events) struct WrittenPage {
+    pub id: PayloadKey,
+    parts: Vec<WrittenFile>,
+}
+
+#[derive(Clone)]
+struct WrittenFile {
+    file: PageFile,
+    segment: Arc<Segment>,
+    /// Without it, another commit could delete the file before a snapshot lists it.
+    pin: Arc<FileGuard>,
+}
+
+impl WrittenPage {
+    pub fn segments(&self) -> impl Iterator<Item = &Arc<Segment>> {
+        self.parts.iter().map(|part| &part.segment)
+    }
+}
+
+impl EventStore {
+    /// Writes the files of a page. Returns `None` if a payload cannot be read or the disk lacks the room.
+    pub(in crate::core::storage::events) fn write_page(
+        &self,
+        page: PayloadKey,
+        (events, bytes): (&Keys, u64),
+        read: &ReadPayloads,
+    ) -> Result<Option<WrittenPage>, StorageError> {
+        // The snapshot itself needs room too.
+        if self.free_bytes()? < bytes.saturating_mul(2).saturating_add(SNAPSHOT_FREE_BYTES_MIN) {
+            return Ok(None);
+        }
+        match self.write_page_files(page, events, read) {
+            Err(error) if error.is_full() => Ok(None),
+            other => other,
+        }
+    }
+
+    fn write_page_files(
+        &self,
         page: PayloadKey,
         events: &Keys,
         read: &ReadPayloads,
-    ) -> Result<Option<Vec<PageFile>>, StorageError> {
-        let mut files = Vec::new();
+    ) -> Result<Option<WrittenPage>, StorageError> {
+        let mut parts = Vec::new();
         let mut part = BTreeMap::new();
         let mut bytes = 0;
         // The records have the greatest key.
@@ -128,31 +168,33 @@ impl SnapshotWriter {
                 bytes += payload.event.len();
                 part.insert(*key, payload);
                 if bytes >= SEGMENT_BYTES_TARGET || *key == page {
-                    files.push(self.write_file(page, files.len(), &std::mem::take(&mut part))?);
+                    let payloads = std::mem::take(&mut part);
+                    parts.push(self.write_page_file(page, parts.len(), &payloads)?);
                     bytes = 0;
                 }
             }
         }
-        Ok(Some(files))
+        Ok(Some(WrittenPage { id: page, parts }))
     }
 
-    fn write_file(
-        &mut self,
+    fn write_page_file(
+        &self,
         page: PayloadKey,
         part: usize,
         payloads: &BTreeMap<PayloadKey, Payload>,
-    ) -> Result<PageFile, StorageError> {
-        let draft = OrphanFiles::of(&self.store);
-        let mut info = write_draft(&draft, payloads)?;
-        let name = name_of(page, part, info.file.crc);
-        let written = std::mem::replace(&mut info.file.name, name);
-        // Otherwise another commit would delete it before this snapshot lists it.
-        self.page_pins.push(self.store.pin_files(vec![info.file.clone()]));
+    ) -> Result<WrittenFile, StorageError> {
+        let draft = OrphanFiles::of(self);
+        let mut segment = write_draft(&draft, payloads)?;
+        let name = name_of(page, part, segment.info.file.crc);
+        let written = std::mem::replace(&mut segment.info.file.name, name);
+        let info = segment.info.clone();
+        let pin = Arc::new(self.pin_files(vec![info.file.clone()]));
         put_in_place(&draft, &written, &info.file.name)?;
         let mut events = payloads.keys().copied().filter(|key| *key != page);
         let first = events.next().unwrap_or(page);
         let last = events.next_back().unwrap_or(first);
-        Ok(PageFile { page, first, last, has_records: payloads.contains_key(&page), info })
+        let file = PageFile { page, first, last, has_records: payloads.contains_key(&page), info };
+        Ok(WrittenFile { file, segment: Arc::new(segment), pin })
     }
 }
 
@@ -160,8 +202,8 @@ impl SnapshotWriter {
 pub(super) fn write_draft(
     draft: &Arc<OrphanFiles>,
     payloads: &BTreeMap<PayloadKey, Payload>,
-) -> Result<SegmentInfo, StorageError> {
-    Ok(Segment::write(draft.store().disk(), draft.segment_name(), payloads)?.info)
+) -> Result<Segment, StorageError> {
+    Segment::write(draft.store().disk(), draft.segment_name(), payloads)
 }
 
 /// Gives a draft its name as a page file. It is old data, which should not displace newer from the page cache.
