@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{PagePlace, PageTask, Pager, Round, SEALS_MAX, Work, sealed_at};
+use super::{Budget, PagePlace, PageTask, Pager, Round, SEALS_MAX, Work, sealed_at};
 use crate::dispatch::{Need, PageRead};
 use crate::machine::{Channel, Command, PageRecords, RecordCopies, SealedPage};
 use crate::machine_pair::slot_view;
@@ -13,6 +13,8 @@ const LOADS_MAX: usize = 2;
 const READS_MAX: usize = 16;
 /// The pages that one check searches for unneeded copies.
 const PRUNED_MAX: usize = 8;
+/// A reader that takes a whole share from a page with at most this many keys will need most of it.
+const KEYS_READ_THROUGH: usize = 2;
 
 /// What is needed of one sealed page.
 #[derive(Debug, Default)]
@@ -173,6 +175,15 @@ impl Pager {
         }
     }
 
+    /// Whether so many more records fit into the budget, even if all loaded pages end.
+    fn has_room_for(&self, budget: Budget, events: u64) -> bool {
+        let wanted = self.wanted.by_page.values().filter(|want| want.load).count();
+        let pages = self.loaded.len() + self.count_work(|work| matches!(work, Work::Load)) + wanted;
+        pages < budget.loaded_max()
+            && self.census.total() + pages as u64 * budget.page_events() + events
+                <= budget.records_max
+    }
+
     /// Gives a page the copies that are needed next, as far as there are `records`, and drops its others.
     fn copy(
         &mut self,
@@ -202,7 +213,10 @@ impl Pager {
         let with_record =
             |seq| Some((seq, records?.get(seq)?, records?.provenances.get(&seq).cloned()));
         let records: Vec<_> = missing.filter_map(with_record).collect();
-        if records.len() as u64 > sealed.page.events / 2 && is_complete(channel, sealed) {
+        let is_read_through = keys.len() <= KEYS_READ_THROUGH && records.len() >= share;
+        let is_load_cheaper = records.len() as u64 > sealed.page.events / 2
+            || (is_read_through && self.has_room_for(round.budget, sealed.page.events));
+        if is_load_cheaper && is_complete(channel, sealed) {
             // The whole page takes less of the log and of memory.
             self.wanted.of(place).load = true;
         } else if !records.is_empty() || !unneeded.is_empty() {

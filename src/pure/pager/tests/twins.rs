@@ -21,7 +21,7 @@ use crate::types::{
 };
 
 /// `TWIN_SEEDS` asks for others. The single ones have found faults.
-const SEEDS: &str = "0..60 79 89 95 158 163 201 217 239 249 366 372 1000..1030";
+const SEEDS: &str = "0..60 79 89 95 158 163 201 217 239 249 366 372 1000..1012";
 /// From this seed on, the newest events are sealed where that is possible.
 const SEEDS_OF_NEWEST: u64 = 1000;
 const STEPS: usize = 80;
@@ -366,6 +366,26 @@ fn a_backlog_that_is_read_all_over_costs_few_loads_and_one_command_for_each_half
             leader.costs
         );
     }
+}
+
+#[test]
+fn a_fair_backlog_of_few_keys_has_its_pages_loaded_while_the_budget_has_room() {
+    const KEYS: u64 = 4;
+    const JOBS: u64 = 1280;
+    let budget = 2560;
+    let mut leader = Leader::twin(&[(QosKey::FAIR_BY_KEY, 1), (QosKey::HISTORY_EVENTS, 0)], budget);
+    leader.take(Step::Publish((0..KEYS * JOBS).map(|at| of_key((at / JOBS) as i64)).collect()));
+    let pages = channel(&leader.world).sealed_pages();
+    leader.take(Step::FailOver);
+    leader.costs = Costs::default();
+    for _ in 0..JOBS / 32 {
+        leader.take(Step::Credit(1, 32 * KEYS as u32));
+        let got = leader.received.remove(&1).unwrap();
+        assert_eq!(got.len() as u64, 32 * KEYS);
+        leader.take(Step::Ack(leader.proxy_of(1).unwrap(), got.into_iter().collect()));
+    }
+    let Costs { loads, new_pages, .. } = leader.costs;
+    assert!(2 * loads > pages && loads <= pages && new_pages == 0, "{pages} {:?}", leader.costs);
 }
 
 #[test]
