@@ -6,6 +6,7 @@ use crate::dispatch::{FilterView, PageView, ProxyView, SlotView, StateView};
 use crate::leases::{JobRecords, LeaseTable};
 use crate::machine::{Channel, ContentFilter, Machine, Proxy, RecordedOutcome, Slot, is_of_bridge};
 use crate::planted::{Bug, planted};
+use crate::seq_set::SeqSet;
 use crate::types::{
     ChannelId, Delay, Discard, EventType, Interest, LaneId, OnFilterError, Order, Outcome, ProxyId,
     Scheduling, Seq, SeqRange, SeqRanges, Side, Timestamp, TypeId,
@@ -82,6 +83,12 @@ impl StateView for MachinePair<'_> {
 
     fn unsettled_from(&self, proxy: ProxyId, from: Seq) -> Option<SeqRange> {
         self.of_proxy(proxy).live_from(proxy, from)
+    }
+
+    fn unsettled_except(&self, proxy: ProxyId, events: &SeqSet) -> SeqSet {
+        let mut live = self.of_proxy(proxy).all_live(proxy).unwrap_or_default();
+        live.remove_all(events);
+        live
     }
 
     fn is_pending(&self, proxy: ProxyId, seq: Seq) -> bool {

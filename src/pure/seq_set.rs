@@ -7,7 +7,7 @@ use crate::types::{Seq, SeqRange, SeqRanges};
 
 /// A set of sequences that stays small whatever its shape.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct SeqSet(RoaringTreemap);
+pub struct SeqSet(RoaringTreemap);
 
 impl SeqSet {
     pub fn is_empty(&self) -> bool {
@@ -42,6 +42,11 @@ impl SeqSet {
         } else {
             self.0.remove_range(range.first..=range.last);
         }
+    }
+
+    /// Removes all members of another set.
+    pub fn remove_all(&mut self, others: &SeqSet) {
+        self.0 -= &others.0;
     }
 
     /// Stores each part of the set in its smallest form.

@@ -1,8 +1,10 @@
 //! Counts a proxy's pending events by state.
 
+use super::channel::index::EventIndex;
 use super::proxy::window::State;
 use super::{Dispatcher, StateView};
-use crate::types::{ProxyId, Seq, SeqRanges, Timestamp};
+use crate::seq_set::SeqSet;
+use crate::types::{ProxyId, Seq, Timestamp};
 
 /// The most events with a start time among which the one that has been due longest is looked for.
 const STARTED_MAX: usize = 1024;
@@ -17,16 +19,14 @@ impl Dispatcher {
         now: Timestamp,
     ) -> Option<(u64, Option<Timestamp>)> {
         let definition = view.proxy(proxy)?;
-        self.refresh_if_stale(view, definition.channel, now);
+        self.refresh_for_report(view, definition.channel, now);
         let index = self.indexes.get(&definition.channel);
         let index = index.filter(|_| definition.service.start_time_supported);
-        let unstarted = index.map_or_else(SeqRanges::new, |index| index.unstarted_of(view, proxy));
-        let next_due = |mut from: Seq| loop {
-            let seq = view.next_unsettled(proxy, from)?;
-            match unstarted.around(seq) {
-                Some(run) => from = run.last + 1,
-                None => return Some(seq),
-            }
+        let unstarted = index.map(EventIndex::unstarted).filter(|events| !events.is_empty());
+        let due = unstarted.map(|events| view.unsettled_except(proxy, events));
+        let next_due = |from: Seq| match &due {
+            Some(due) => due.first_from(from),
+            None => view.next_unsettled(proxy, from),
         };
         let seqs = std::iter::successors(next_due(0), |seq| next_due(seq + 1)).take(STARTED_MAX);
         let mut oldest: Option<Timestamp> = None;
@@ -44,7 +44,7 @@ impl Dispatcher {
             let since = if index.is_some() { slot.accepted.max(slot.start) } else { slot.accepted };
             oldest = Some(oldest.map_or(since, |oldest| oldest.min(since)));
         }
-        Some((view.pending(proxy).saturating_sub(unstarted.count()), oldest))
+        Some((due.as_ref().map_or_else(|| view.pending(proxy), SeqSet::len), oldest))
     }
 
     /// The numbers of a proxy's leased and delayed events. `recorded` has the events with a delay in the
@@ -57,7 +57,7 @@ impl Dispatcher {
         now: Timestamp,
     ) -> Option<(u64, u64)> {
         let definition = view.proxy(proxy)?;
-        self.refresh_if_stale(view, definition.channel, now);
+        self.refresh_for_report(view, definition.channel, now);
         let window = self.queues.get(&proxy).map(|queue| &queue.window);
         let (mut leased, mut delayed) = (0, 0);
         // The search for ended leases runs only now and then, so their times decide.
@@ -71,7 +71,7 @@ impl Dispatcher {
         delayed +=
             recorded.filter(|seq| window.is_none_or(|window| !window.holds(*seq))).count() as u64;
         if definition.service.start_time_supported {
-            delayed += self.indexes.get(&definition.channel)?.unstarted_of(view, proxy).count();
+            delayed += self.indexes.get(&definition.channel)?.count_unstarted(view, proxy);
         }
         Some((leased, delayed))
     }

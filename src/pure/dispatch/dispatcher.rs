@@ -22,12 +22,12 @@ use super::proxy::queue::Queue;
 use super::proxy::serve::DispatchContext;
 use super::proxy::timers::ProxyTimers;
 use super::settle::proposals::Retry;
+use super::slice::Slice;
 use super::workers::Workers;
 use super::{
-    Action, Attachment, ConsumerKey, Departure, Failure, Mode, PageRead, Pull, Reasons,
-    SLICE_STEPS, StateView,
+    Action, Attachment, ConsumerKey, Departure, Failure, Mode, PageRead, Pull, Reasons, StateView,
 };
-use crate::fairness::Precedence;
+use crate::fairness::{Precedence, RoundRobin};
 use crate::planted::{Bug, planted};
 use crate::types::{
     ChannelId, Code, ConsumerIdentity, ProxyId, Rejection, SeqRange, SeqRanges, Tenure, Timestamp,
@@ -52,10 +52,13 @@ pub struct Dispatcher {
     /// The owners that have work.
     pub(super) run_queue: RunQueue,
     pub(super) replays: Replays,
-    /// Proxies with more to settle or to read than one poll allows.
-    unfinished: Vec<ProxyId>,
-    /// The channels whose indexes are being cleaned.
-    pub(super) being_cleaned: BTreeSet<ChannelId>,
+    /// Owners with more to settle or to read than one poll allows, and those whose index is not ready.
+    unfinished: Vec<Owner>,
+    /// The channels whose indexes need further slices.
+    pub(super) unfinished_indexes: RoundRobin<ChannelId>,
+    /// The steps that all indexes together may take until the end of the next poll.
+    pub(super) index_steps: usize,
+    pub(super) slice: Slice,
     /// The proxies that wait for room among the dead letters. Any change of their channel may bring it.
     awaiting_letter_room: BTreeMap<ChannelId, BTreeSet<ProxyId>>,
     timers: ProxyTimers,
@@ -87,7 +90,9 @@ impl Dispatcher {
             run_queue: RunQueue::default(),
             replays: Replays::default(),
             unfinished: Vec::new(),
-            being_cleaned: BTreeSet::new(),
+            unfinished_indexes: RoundRobin::default(),
+            index_steps: Slice::DEFAULT.steps,
+            slice: Slice::DEFAULT,
             awaiting_letter_room: BTreeMap::new(),
             timers: ProxyTimers::default(),
             indexes: BTreeMap::new(),
@@ -105,6 +110,11 @@ impl Dispatcher {
     /// A dispatcher that follows a leader which handed over in order.
     pub fn taking_over(tenure: Tenure) -> Dispatcher {
         Dispatcher { handed_over: true, ..Dispatcher::new(tenure) }
+    }
+
+    #[cfg(test)]
+    pub(super) fn with_slice(self, slice: Slice) -> Dispatcher {
+        Dispatcher { slice, index_steps: slice.steps, ..self }
     }
 
     pub fn tenure(&self) -> Tenure {
@@ -167,9 +177,9 @@ impl Dispatcher {
     ) -> Result<&mut Queue, Rejection> {
         let known = view.proxy(proxy).ok_or_else(unknown_proxy)?;
         self.by_channel.entry(known.channel).or_default().insert(Owner::Proxy(proxy));
-        let (tenure, handed_over) = (self.tenure, self.handed_over);
+        let (tenure, handed_over, slice) = (self.tenure, self.handed_over, self.slice);
         let make = || {
-            let mut queue = Queue::new(proxy, known.clone(), tenure, handed_over);
+            let mut queue = Queue::new(proxy, known.clone(), tenure, handed_over, slice);
             let records = view.leases(proxy);
             queue.records.is_on = records.is_some();
             queue.records.has_earlier = records.is_some_and(|records| !records.is_empty());
@@ -502,16 +512,14 @@ impl Dispatcher {
 
     /// Returns events whose start time has come to the plain subscribers that skipped them.
     pub(super) fn start_for_subscribers(&mut self, channel: ChannelId, started: &SeqRanges) {
-        let Some(index) = self.indexes.get_mut(&channel) else { return };
-        let rebuilt = index.take_rebuilt();
+        if started.is_empty() {
+            return;
+        }
         for owner in self.by_channel.get(&channel).into_iter().flatten() {
             if let Owner::Volatile(consumer) = owner
                 && let Some(cursor) = self.cursors.get_mut(consumer)
             {
-                match rebuilt {
-                    true => cursor.start_all_but(index.unstarted()),
-                    false => cursor.start(started),
-                }
+                cursor.start(started);
                 self.run_queue.wake(*owner);
             }
         }
@@ -529,7 +537,7 @@ impl Dispatcher {
     pub fn poll(&mut self, view: &impl StateView, now: Timestamp) -> Vec<Action> {
         let mut out = Vec::new();
         self.refresh(view, now);
-        self.clean_index(view, now);
+        self.continue_indexes(view, now);
         while let Some(proxy) = self.timers.pop(now) {
             self.run_queue.wake(Owner::Proxy(proxy));
         }
@@ -552,11 +560,11 @@ impl Dispatcher {
             self.replays.served(owner, given, allowance, now);
             self.run_queue.ended(channel, owner, given, given == turn, now);
         }
-        for proxy in std::mem::take(&mut self.unfinished) {
-            if let Some(queue) = self.queues.get_mut(&proxy) {
-                queue.reads_left = SLICE_STEPS;
+        for owner in std::mem::take(&mut self.unfinished) {
+            if let Some(queue) = owner.proxy().and_then(|proxy| self.queues.get_mut(&proxy)) {
+                queue.renew_steps();
             }
-            self.run_queue.wake(Owner::Proxy(proxy));
+            self.run_queue.wake(owner);
         }
         self.plan_filter_jobs(view, now);
         self.release_pulls();
@@ -565,6 +573,7 @@ impl Dispatcher {
         let waits =
             |channel, owner| self.run_queue.waits(channel, owner) || self.replays.is_paused(owner);
         self.consumers.expire(now, waits, &mut out);
+        self.index_steps = self.slice.steps;
         out
     }
 
@@ -575,7 +584,7 @@ impl Dispatcher {
                 Owner::Proxy(proxy) => match self.queues.get_mut(&proxy) {
                     Some(queue) => {
                         let channel = queue.definition.channel;
-                        if let Some(index) = self.indexes.get(&channel) {
+                        if let Some(index) = self.indexes.get(&channel).filter(|i| i.is_ready()) {
                             queue.count_arrivals(&DispatchContext { view, index, now });
                         }
                         (channel, queue.precedence())
@@ -606,7 +615,7 @@ impl Dispatcher {
 
     /// When to poll next although no input comes; a time long past means at once.
     pub fn next_wakeup(&self) -> Option<Timestamp> {
-        let has_channels = !self.stale.is_empty() || !self.being_cleaned.is_empty();
+        let has_channels = !self.stale.is_empty() || !self.unfinished_indexes.is_empty();
         if !self.run_queue.is_empty() || has_channels || !self.initialized {
             return Some(Timestamp(0));
         }
@@ -659,9 +668,12 @@ impl Dispatcher {
         queue.pass_time(view, now);
         let index = self.indexes.entry(queue.definition.channel).or_default();
         queue.take_filter_results(view, index);
-        let more = queue.settle_unattended(view, index, now);
-        let context = DispatchContext { view, index, now };
-        let given = queue.serve(&context, turn, &mut self.consumers, out);
+        let (mut more, mut given) = (true, 0);
+        if index.is_ready() {
+            more = queue.settle_unattended(view, index, now);
+            let context = DispatchContext { view, index, now };
+            given = queue.serve(&context, turn, &mut self.consumers, out);
+        }
         queue.key_order.refresh();
         queue.report_reads(&mut self.page_reads);
         self.filter_work.after_turn(view, queue, &mut index.filters, now);
@@ -683,9 +695,9 @@ impl Dispatcher {
         queue.resume_batching(index);
         out.extend(queue.propose_holder(&self.consumers, now));
         self.timers.set(proxy, queue.next_due());
-        match queue.is_idle() {
+        match queue.is_idle() && index.is_ready() {
             true => drop(self.forget_queue(proxy)),
-            false if more || queue.reads_left == 0 => self.unfinished.push(proxy),
+            false if more || queue.is_out_of_steps() => self.unfinished.push(Owner::Proxy(proxy)),
             false => {}
         }
         given
@@ -703,6 +715,10 @@ impl Dispatcher {
         let channel = cursor.channel;
         if view.next_seq(channel).is_some() {
             let index = self.indexes.entry(channel).or_default();
+            if !index.is_ready() {
+                self.unfinished.push(Owner::Volatile(consumer));
+                return 0;
+            }
             let mut may_plan = cursor.take_filter_results(view, index, now);
             let context = DispatchContext { view, index, now };
             let given = cursor.serve(&context, turn, &mut self.consumers, out);

@@ -148,7 +148,7 @@ impl Dispatcher {
     ) -> Option<Explanation<ConsumerKey>> {
         let definition = view.proxy(proxy)?;
         let channel = definition.channel;
-        self.refresh_if_stale(view, channel, now);
+        self.refresh_for_report(view, channel, now);
         self.failure_counts.adopt_text(view, proxy);
         let activity = self.activity(view, proxy, now)?;
         let index = self.indexes.get_mut(&channel)?;
@@ -156,7 +156,7 @@ impl Dispatcher {
             queue.take_filter_results(view, index);
             self.run_queue.wake(Owner::Proxy(proxy));
         }
-        let idle = Queue::new(proxy, definition, self.tenure, true);
+        let idle = Queue::new(proxy, definition, self.tenure, true, self.slice);
         let queue = self.queues.get(&proxy).unwrap_or(&idle);
         let has_demand = queue.receivers().any(|consumer| self.consumers.wants(consumer));
         let blocked = queue.blocked(has_demand);

@@ -10,7 +10,6 @@ use super::flow::consumers::Consumers;
 use super::owner::Owner;
 use super::proxy::serve::DispatchContext;
 use super::{Action, ConsumerKey, Delivery, Need, PageRead, PageView, SlotView, StateView};
-use crate::seq_set::SeqSet;
 use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};
 
 /// The position of one plain subscriber. It keeps no event retained: events that leave the channel
@@ -78,19 +77,9 @@ impl Cursor {
 
     /// Marks skipped events as started.
     pub fn start(&mut self, started: &SeqRanges) {
-        for range in started.iter() {
-            let mine = self.early.within(range);
-            self.early.remove_all(&mine);
-            self.started.insert_all(&mine);
-        }
-    }
-
-    /// Marks all skipped events as started, except those in `unstarted`.
-    pub fn start_all_but(&mut self, unstarted: &SeqSet) {
-        let mut started = self.early.clone();
-        started.remove_all(&unstarted.runs().collect());
-        self.early.remove_all(&started);
-        self.started.insert_all(&started);
+        let mine = started.iter().flat_map(|range| self.early.overlap(range)).collect();
+        self.early.remove_all(&mine);
+        self.started.insert_all(&mine);
     }
 
     /// Takes in the results of the subscriber's filter, if it has one. Returns true if a filter job

@@ -45,7 +45,7 @@
 //!   keeps no event retained.
 //! - An event of a sealed page is never taken for gone. Whoever needs its record waits: see `pages`.
 //! - A poll delivers at most [`limits::DISPATCH_EVENTS_MAX`] events, and touches only what changed. Work
-//!   on a whole backlog goes in slices of `SLICE_STEPS`, and the next poll is then due at once.
+//!   on a whole backlog goes in slices (`slice.rs`), and the next poll is then due at once.
 //!
 //! Not handled here: payloads (an event is a key, a size, a type and delivery attributes). The
 //! driver therefore evaluates filters; `content` has the rules for their results.
@@ -79,6 +79,7 @@ mod owner;
 mod pages;
 mod proxy;
 mod settle;
+mod slice;
 mod texts;
 mod view;
 mod workers;
@@ -98,7 +99,3 @@ pub use proxy::failures::{Failure, Reasons};
 pub use proxy::{claims::Claim, records::Protected, repeats::Repeat};
 pub use view::{FilterView, PageView, ProxyView, SlotView, StateView};
 pub use workers::WorkerKey;
-
-/// The events that long work, such as the expiry of a backlog, visits before other clients get a turn. That takes
-/// about a millisecond.
-const SLICE_STEPS: usize = 2048;

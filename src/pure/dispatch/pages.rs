@@ -73,7 +73,7 @@ impl Dispatcher {
         range: SeqRange,
     ) -> Option<SeqRanges> {
         let index = self.indexes.get(&channel)?;
-        if !index.knows_until(range.last + 1) {
+        if !index.knows_until(range.last + 1) || index.is_being_built() {
             return None;
         }
         let mut seqs = Vec::new();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::leases::{JobRecords, LeaseTable};
+use crate::seq_set::SeqSet;
 use crate::types::{
     ChannelId, ConsumerIdentity, Delay, Discard, EventType, Interest, OnFilterError, OrderKey,
     PayloadKey, ProxyId, ProxyQos, Scheduling, Seq, SeqRange, SeqRanges, Timestamp, TypeId,
@@ -39,6 +40,16 @@ pub trait StateView {
                 from = last.checked_add(1);
             }
         }
+        unsettled
+    }
+
+    /// The unsettled events of the proxy that are not in a set.
+    fn unsettled_except(&self, proxy: ProxyId, events: &SeqSet) -> SeqSet {
+        let after = |run: &SeqRange| self.unsettled_from(proxy, run.last + 1);
+        let mut unsettled = SeqSet::default();
+        std::iter::successors(self.unsettled_from(proxy, 0), after)
+            .for_each(|run| unsettled.insert(run));
+        unsettled.remove_all(events);
         unsettled
     }
 

@@ -2,6 +2,7 @@
 //! a spent job is.
 
 use super::{Channel, Machine, Proxy};
+use crate::seq_set::SeqSet;
 use crate::types::{ChannelId, OnFilterError, Outcome, ProxyId, Seq, SeqRange};
 
 /// Whether a channel takes another dead letter.
@@ -133,5 +134,14 @@ impl Machine {
             return proxy.settled.unsettled_from(from, last);
         }
         proxy.spent.live_run(&proxy.settled, from, last)
+    }
+
+    /// All events that are pending for the proxy, and not spent.
+    pub(crate) fn all_live(&self, proxy: ProxyId) -> Option<SeqSet> {
+        let proxy = self.proxy(proxy)?;
+        let last = self.channel(proxy.channel())?.next_seq().checked_sub(1)?;
+        let mut live = proxy.settled.unsettled_upto(last);
+        proxy.spent.runs().for_each(|run| live.remove(run));
+        Some(live)
     }
 }

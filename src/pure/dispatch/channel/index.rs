@@ -10,8 +10,13 @@
 //!
 //! A new index omits sealed pages too, except for the copies of delayed events. Their other events are added
 //! when a page is loaded.
+//!
+//! Work on a whole backlog goes in slices. Meanwhile the index may not be *ready*, and its channel then delivers
+//! and discards nothing, because any event that is still to come may be the first in order.
 
+mod build;
 mod cleanup;
+mod due;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,8 +75,15 @@ pub(crate) fn ordinary(order: Order) -> Rank {
 /// The marked events of a channel. May still list events that every proxy has settled.
 #[derive(Debug, Default)]
 pub(crate) struct EventIndex {
-    /// Events before this sequence are indexed.
+    /// Events before this sequence are indexed, or left to `build`.
     known: Seq,
+    build: Option<build::Build>,
+    /// The ranges whose omitted events are still to be added.
+    omitted: SeqRanges,
+    /// Whether the last slice has left events whose start or stop time had come.
+    has_more_due: bool,
+    /// The events that have left `stops`, and are still to be handed out.
+    stopping: SeqSet,
     /// Before this sequence, events that were settled at the last build or cleanup may be omitted.
     complete_from: Seq,
     /// The proxies at that time. They wait for no omitted event.
@@ -99,9 +111,6 @@ pub(crate) struct EventIndex {
     early_starts: u64,
     /// Events whose start time passed recently, by start time.
     started_lately: BTreeMap<Timestamp, SeqRanges>,
-    /// The index was rebuilt: events no longer retained were dropped, so their start is never
-    /// reported.
-    rebuilt: bool,
     /// The union of `priorities`; the next two are those of `stops` and `starts`.
     with_priority: SeqRanges,
     with_stop: SeqRanges,
@@ -121,22 +130,52 @@ pub(crate) struct EventIndex {
 }
 
 impl EventIndex {
-    /// Indexes the events accepted since the last call.
-    pub fn extend(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
-        let Some(next) = view.next_seq(channel) else { return };
-        self.move_early_starts(view, channel);
+    /// Indexes the events accepted since the last call, and returns the steps that they will need. The first call
+    /// leaves all to [`EventIndex::complete`].
+    pub fn extend(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) -> usize {
+        let Some(next) = view.next_seq(channel) else { return 0 };
         let loaded = self.pages.follow(view, channel, now);
-        if let Some(loaded) = loaded.filter(|_| self.known > 0) {
-            for range in loaded {
-                self.entered += self.add_older(view, channel, range);
-            }
-            view.marked(channel, self.known).for_each(|(seq, slot)| self.enter(seq, &slot));
-            self.clean_if_due();
-        } else {
-            self.build(view, channel, now);
-            self.complete_from = next;
+        let known = std::mem::replace(&mut self.known, next);
+        if known == 0 {
+            self.early_starts = view.early_starts(channel);
+            self.begin_build(view.proxies(channel), now);
+            return 0;
         }
-        self.known = next;
+        self.move_early_starts(view, channel);
+        if loaded.is_none() {
+            // Any page may have been loaded or sealed.
+            self.omitted.insert_range(SeqRange { first: 0, last: known - 1 });
+            self.begin_cleanup();
+        }
+        for page in loaded.into_iter().flatten() {
+            let mut left = usize::MAX;
+            self.add_older(view, channel, page, &mut left);
+            self.entered += usize::MAX - left;
+        }
+        let mut steps = 0;
+        for (seq, slot) in view.marked(channel, known) {
+            steps += if slot.stop > Timestamp(0) { 3 } else { 1 };
+            if !self.is_being_built() {
+                self.enter(seq, &slot);
+            }
+        }
+        if self.is_being_built() {
+            // Its timers have not covered the pages that were sealed meanwhile.
+            self.pages.stop_checks.clear();
+        } else {
+            self.clean_if_due();
+        }
+        steps
+    }
+
+    /// Whether it has all events, and has handed out those whose time has come.
+    pub fn is_ready(&self) -> bool {
+        self.is_complete() && !self.has_more_due
+    }
+
+    /// Whether it needs further slices.
+    pub fn has_work(&self) -> bool {
+        !self.is_ready() || self.cleanup.is_some()
     }
 
     /// Gives the events that were started early their new start times.
@@ -169,61 +208,13 @@ impl EventIndex {
         }
     }
 
-    /// Indexes the events that are pending, or whose start is still to be reported.
-    ///
-    /// Of the settled events that started lately it takes only the oldest. Those leave the history
-    /// first, and then the index alone can tell a resumed subscriber of the gap.
-    fn build(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
-        let unreported = self.starts.keys().next().map(|first| Timestamp(first.0 - 1));
-        let reported = unreported.map_or(now, |time| time.min(now));
-        self.clear();
-        let mut started = 0;
-        for (seq, slot) in view.active(channel, 0, lately_after(reported)) {
-            started += u64::from(slot.waiting == 0 && slot.start <= reported);
-            if started > limits::HISTORY_EVENTS {
-                self.omitted_lately = Some((seq, now));
-                view.active(channel, seq, reported).for_each(|(seq, slot)| self.enter(seq, &slot));
-                break;
-            }
-            self.enter(seq, &slot);
-        }
-        self.built_for = view.proxies(channel).into_iter().collect();
-        self.kept = std::mem::take(&mut self.entered);
-    }
-
-    /// Adds the omitted events that a new proxy among these waits for. Their start times have passed.
-    pub fn cover(&mut self, view: &impl StateView, channel: ChannelId, proxies: &[ProxyId]) {
-        let new = proxies.iter().filter(|id| !self.built_for.contains(id));
-        let first = new.filter_map(|id| view.next_unsettled(*id, 0)).min();
-        let Some(first) = first.filter(|first| *first < self.complete_from) else { return };
-        self.kept +=
-            self.add_older(view, channel, SeqRange { first, last: self.complete_from - 1 });
-        self.complete_from = first;
-    }
-
-    /// Adds the events of a range, whose start times have passed. Returns their number.
-    fn add_older(&mut self, view: &impl StateView, channel: ChannelId, range: SeqRange) -> usize {
-        // Gathered apart and merged, because each insertion would shift the ranges behind it.
-        let mut older = EventIndex::default();
-        for (seq, slot) in
-            view.marked(channel, range.first).take_while(|(seq, _)| *seq <= range.last)
-        {
-            older.enter(seq, &SlotView { start: Timestamp(0), ..slot });
-        }
-        merge(&mut self.priorities, older.priorities);
-        merge(&mut self.stops, older.stops);
-        self.with_priority.insert_all(&older.with_priority);
-        self.with_stop.insert_all(&older.with_stop);
-        older.entered
-    }
-
     /// How many events were entered by the last build and since.
     #[cfg(test)]
     pub fn indexed(&self) -> usize {
         self.kept + self.entered
     }
 
-    /// Whether the events before `next` are indexed.
+    /// Whether it has been told of the events before `next`.
     pub fn knows_until(&self, next: Seq) -> bool {
         self.known >= next
     }
@@ -259,19 +250,6 @@ impl EventIndex {
             && self.pages.is_current(view, channel)
     }
 
-    fn clear(&mut self) {
-        self.rebuilt = self.known > 0;
-        (self.entered, self.cleanup) = (0, None);
-        self.pages.newly_sealed = 0;
-        self.omitted_lately = None;
-        self.priorities.clear();
-        self.stops.clear();
-        self.starts.clear();
-        self.started_lately.clear();
-        (self.with_priority, self.with_stop) = (SeqRanges::new(), SeqRanges::new());
-        (self.with_start, self.ended) = (SeqSet::default(), SeqRanges::new());
-    }
-
     fn enter(&mut self, seq: Seq, slot: &SlotView) {
         self.entered += 1;
         if slot.priority != 0 {
@@ -286,20 +264,6 @@ impl EventIndex {
             self.starts.entry(slot.start).or_default().insert(seq);
             self.with_start.insert(SeqRange::one(seq));
         }
-    }
-
-    /// Takes the events whose start time has come.
-    pub fn started(&mut self, now: Timestamp) -> SeqRanges {
-        let lately = |time: Timestamp| time > lately_after(now);
-        for (time, events) in self.starts.range(..=now).filter(|(time, _)| lately(**time)) {
-            self.started_lately.entry(*time).or_default().insert_all(events);
-        }
-        while self.started_lately.first_key_value().is_some_and(|(time, _)| !lately(*time)) {
-            self.started_lately.pop_first();
-        }
-        let started = take_due(&mut self.starts, now);
-        started.iter().for_each(|range| self.with_start.remove(range));
-        started
     }
 
     /// The events of a range whose start time came lately.
@@ -322,11 +286,6 @@ impl EventIndex {
         found
     }
 
-    /// Whether the index was rebuilt since the last call.
-    pub fn take_rebuilt(&mut self) -> bool {
-        std::mem::take(&mut self.rebuilt)
-    }
-
     /// Whether the stop time of an event has come.
     pub fn has_ended(&self, seq: Seq) -> bool {
         self.ended.contains(seq)
@@ -337,35 +296,17 @@ impl EventIndex {
         &self.ended
     }
 
-    /// Whether [`EventIndex::stopped`] has any events.
-    pub fn has_stops_due(&self, now: Timestamp) -> bool {
-        self.stops.keys().next().is_some_and(|stop| *stop <= now)
-    }
-
-    /// Takes the events whose stop time has just come.
-    pub fn stopped(&mut self, now: Timestamp) -> SeqRanges {
-        let stopped = take_due(&mut self.stops, now);
-        self.ended.insert_all(&stopped);
-        stopped
-    }
-
-    /// When the next timer is due.
-    pub fn next_due(&self) -> Option<Timestamp> {
-        let first = |times: &BTreeMap<Timestamp, SeqRanges>| times.keys().next().copied();
-        [first(&self.starts), first(&self.stops), self.filter_due, self.claims_until]
-            .into_iter()
-            .flatten()
-            .min()
-    }
-
     /// The events that are not to be delivered yet.
     pub fn unstarted(&self) -> &SeqSet {
         &self.with_start
     }
 
-    /// Those of them that a proxy waits for.
-    pub fn unstarted_of(&self, view: &impl StateView, proxy: ProxyId) -> SeqRanges {
-        view.unsettled_among(proxy, &self.with_start.runs().collect())
+    /// How many of them a proxy waits for.
+    pub fn count_unstarted(&self, view: &impl StateView, proxy: ProxyId) -> u64 {
+        if self.with_start.is_empty() {
+            return 0;
+        }
+        view.pending(proxy).saturating_sub(view.unsettled_except(proxy, &self.with_start).len())
     }
 
     /// The lowest rank in use at or above `from`, the ordinary rank included, with its
@@ -427,20 +368,6 @@ impl EventIndex {
 /// An event has started *lately* if it did so after this time.
 fn lately_after(now: Timestamp) -> Timestamp {
     Timestamp(now.0.saturating_sub(limits::RESUME_STARTS_MS * 1000))
-}
-
-fn merge<K: Ord>(classes: &mut BTreeMap<K, SeqRanges>, more: BTreeMap<K, SeqRanges>) {
-    for (key, events) in more {
-        classes.entry(key).or_default().insert_all(&events);
-    }
-}
-
-fn take_due(times: &mut BTreeMap<Timestamp, SeqRanges>, now: Timestamp) -> SeqRanges {
-    let mut due = Vec::new();
-    while let Some(entry) = times.first_entry().filter(|entry| *entry.key() <= now) {
-        due.extend(entry.remove().iter());
-    }
-    sorted(due)
 }
 
 /// The set of these ranges. Inserted as they come, each would shift the ones behind it.

@@ -83,13 +83,13 @@ impl Dispatcher {
         let index = self.indexes.entry(channel).or_default();
         let due = index.next_due();
         let known_pages = index.pages.revision;
-        if index.definitions.is_some() && !index.knows_until(next) {
+        let is_new = index.definitions.is_none();
+        if !is_new && !index.knows_until(next) {
             self.replays.published(channel, now);
         }
-        index.extend(view, channel, now);
-        if index.is_being_cleaned() {
-            self.being_cleaned.insert(channel);
-        }
+        // New events bring their own steps, so that the slices keep up with any publisher.
+        self.index_steps += index.extend(view, channel, now);
+        let was_ready = index.is_ready();
         let have_pages_changed = index.pages.exist && index.pages.revision != known_pages;
         let definitions = view.definitions(channel);
         let known = index.definitions.replace(definitions);
@@ -119,26 +119,56 @@ impl Dispatcher {
         if self.indexes.get(&channel).is_some_and(|index| !index.filters.is_empty()) {
             self.filter_work.wake(channel);
         }
-        let due_now = self.indexes.get(&channel).and_then(EventIndex::next_due);
-        self.channel_timers.set(channel, due, due_now);
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        // A small backlog need not wait for a turn.
+        if is_new || was_ready {
+            index.complete(view, channel, &mut self.index_steps);
+        }
+        if index.has_work() {
+            self.unfinished_indexes.insert(channel);
+        }
+        self.channel_timers.set(channel, due, index.next_due());
         self.discard_overflow(view, channel, now);
     }
 
-    /// Does one slice of the cleanup of an index.
-    pub(crate) fn clean_index(&mut self, view: &impl StateView, now: Timestamp) {
-        let Some(&channel) = self.being_cleaned.first() else { return };
+    /// Spends the steps that are left on the indexes that have work, which take turns.
+    pub(crate) fn continue_indexes(&mut self, view: &impl StateView, now: Timestamp) {
+        while self.index_steps > 0
+            && let Some(channel) = self.unfinished_indexes.pop()
+        {
+            self.refresh_if_stale(view, channel, now);
+            let Some(index) = self.indexes.get_mut(&channel) else { continue };
+            self.channel_timers.set(channel, index.next_due(), None);
+            index.complete(view, channel, &mut self.index_steps);
+            if index.is_ready() {
+                let unreported = index.clean(view, channel, now, &mut self.index_steps);
+                self.start_for_subscribers(channel, &unreported);
+            }
+            self.fire_timers(view, channel, now);
+        }
+    }
+
+    /// Refreshes a channel for a report, which needs all its delayed events. A caller that can wait avoids a long
+    /// step: see [`Dispatcher::is_building_indexes`].
+    pub(crate) fn refresh_for_report(
+        &mut self,
+        view: &impl StateView,
+        channel: ChannelId,
+        now: Timestamp,
+    ) {
         self.refresh_if_stale(view, channel, now);
-        self.being_cleaned.remove(&channel);
-        let Some(index) = self.indexes.get_mut(&channel) else { return };
-        let due = index.next_due();
-        let unreported = index.clean(view, channel, now);
-        self.channel_timers.set(channel, due, index.next_due());
-        if index.is_being_cleaned() {
-            self.being_cleaned.insert(channel);
+        if let Some(index) = self.indexes.get_mut(&channel).filter(|index| index.is_being_built()) {
+            self.channel_timers.set(channel, index.next_due(), None);
+            let mut unlimited = usize::MAX;
+            index.complete(view, channel, &mut unlimited);
+            self.fire_timers(view, channel, now);
         }
-        if !unreported.is_empty() {
-            self.start_for_subscribers(channel, &unreported);
-        }
+    }
+
+    /// Whether further polls are needed before all events of earlier tenures are indexed.
+    pub fn is_building_indexes(&self) -> bool {
+        let is_being_built = || self.indexes.values().any(EventIndex::is_being_built);
+        !self.initialized || (!self.unfinished_indexes.is_empty() && is_being_built())
     }
 
     /// Reads the definitions of these proxies, some of which may be gone. `next` is the channel's next
@@ -151,7 +181,7 @@ impl Dispatcher {
         next: Seq,
     ) {
         let Some(index) = self.indexes.get_mut(&channel) else { return };
-        index.cover(view, channel, proxies);
+        index.cover(view, proxies);
         let (changed, notified) =
             (index.interests.define(view, channel, proxies), index.notified());
         self.start_unattended_proxies(view, proxies);
@@ -162,8 +192,13 @@ impl Dispatcher {
         }
         self.define_filters(view, channel, proxies);
         // A seek brings back events whose timers have fired already.
-        let ended = self.indexes.get(&channel).map(|index| index.ended().clone());
-        self.expire(view, channel, proxies, &ended.unwrap_or_default());
+        let Some(index) = self.indexes.get_mut(&channel) else { return };
+        if index.ended().count() > self.slice.steps as u64 {
+            index.stop_again();
+        } else {
+            let ended = index.ended().clone();
+            self.expire(view, channel, proxies, &ended);
+        }
     }
 
     /// A policy settlement of this proxy was lost, so its channel must choose its discards again.
@@ -243,7 +278,10 @@ impl Dispatcher {
 
     fn fire_timers(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
         let Some(index) = self.indexes.get_mut(&channel) else { return };
-        let (started, stopped) = (index.started(now), index.stopped(now));
+        let (started, stopped) = index.take_due(now, &mut self.index_steps);
+        if index.has_work() {
+            self.unfinished_indexes.insert(channel);
+        }
         let filter_due = index.take_filter_due(now);
         let claims_ended = index.claims_until.take_if(|until| *until <= now).is_some();
         self.channel_timers.set(channel, None, index.next_due());
@@ -306,14 +344,17 @@ impl Dispatcher {
         is_awaited
     }
 
-    /// Applies all type filters, so that unwanted events end as `filtered`, not discarded.
-    pub(crate) fn apply_filters(&mut self, view: &impl StateView, channel: ChannelId) {
-        let Some(index) = self.indexes.get(&channel) else { return };
+    /// Applies all type filters, so that unwanted events end as `filtered`, not discarded. Returns true if there
+    /// are more to scan.
+    fn apply_filters(&mut self, view: &impl StateView, channel: ChannelId) -> bool {
+        let Some(index) = self.indexes.get(&channel) else { return false };
+        let mut has_more = false;
         for id in index.interests.proxies() {
             if let Some(queue) = self.queues.get_mut(&id) {
-                queue.apply_filter(view, index);
+                has_more |= queue.apply_filter(view, index);
             }
         }
+        has_more
     }
 
     fn waits_for_any(&self, view: &impl StateView, id: ProxyId, events: &SeqRanges) -> bool {
@@ -349,6 +390,10 @@ impl Dispatcher {
     /// that is in flight at any proxy does not count, nor does one that has expired.
     fn discard_overflow(&mut self, view: &impl StateView, channel: ChannelId, now: Timestamp) {
         let Some(index) = self.indexes.get_mut(&channel) else { return };
+        if !index.is_ready() && view.overflow(channel).is_some() {
+            self.stale.insert(channel);
+            return;
+        }
         // The timers call this again.
         if index.claims_until.is_some() || index.has_stops_due(now) {
             return;
@@ -390,7 +435,10 @@ impl Dispatcher {
         index.discarded = seqs.filter(waited).collect();
         let discarded = index.discarded.count();
         if has_patterns {
-            self.apply_filters(view, channel);
+            if self.apply_filters(view, channel) {
+                self.stale.insert(channel);
+                return;
+            }
             let mut queues = proxies.iter().filter_map(|id| self.queues.get(id));
             if queues.any(|queue| queue.is_scanning_pages(&self.indexes[&channel])) {
                 return;
@@ -427,6 +475,7 @@ impl Dispatcher {
         (settles_by_policy && queue.settling.first().is_some_and(|seq| seq < end))
             || self.run_queue.waits(channel, Owner::Proxy(proxy))
             || self.awaits_claims(channel)
+            || self.indexes.get(&channel).is_some_and(|index| !index.is_ready())
     }
 
     /// How many events are in flight at any of these proxies.

@@ -240,7 +240,7 @@ impl Dispatcher {
         now: Timestamp,
     ) -> Option<DueEvents> {
         let channel = view.proxy(proxy)?.channel;
-        self.refresh_if_stale(view, channel, now);
+        self.refresh_for_report(view, channel, now);
         self.recent_work.prune(now);
         let cached = self.recent_work.due.get(&proxy);
         if let Some(cached) = cached.filter(|due| now.millis_since(due.counted) < CACHE_MS) {

@@ -53,6 +53,9 @@ impl Queue {
         let scope = self.scope(context, &service);
         let end = end.map_or(scope.end, |end| end.min(scope.end));
         let new = self.may_grow().then(|| self.first_outside_window(context.view, scope)).flatten();
+        if self.progress.is_interrupted() {
+            return None;
+        }
         let ready = self.ready.first().copied();
         // By its sequence, a redelivery would wait for the backlog that it has overtaken.
         let is_fair = self.key_order.rules.is_fair;
@@ -108,7 +111,8 @@ impl Queue {
         let unread = self.read_ahead(context.view, scope);
         let place =
             self.key_order.first_of(key, |seq| context.view.is_pending(scope.proxy, seq))?;
-        let is_next = unread.is_none_or(|(other, _)| place < other);
+        let is_next =
+            unread.is_none_or(|(other, _)| place < other) && !self.progress.is_interrupted();
         (is_next
             && self.may_grow()
             && !self.awaits_page(context.view, context.index, place.1, Source::Key(key)))
@@ -168,6 +172,9 @@ impl Queue {
         }
         let scope = Scope { end: scope.end.min(self.ends.farthest), ..scope };
         let fresh = self.next_new(view, scope).map(|place| (place, Source::Cursor));
+        if self.progress.is_interrupted() {
+            return None;
+        }
         passed.into_iter().chain(fresh).chain(self.first_in_pages(view, scope)).min()
     }
 
@@ -203,7 +210,7 @@ impl Queue {
     /// The first of the passed events. Those found to be settled release their keys.
     fn next_passed(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
         loop {
-            let first = self.passed.first(view, scope);
+            let first = self.passed.first(view, scope, &mut self.progress.steps_left);
             let settled = self.passed.take_settled();
             if settled.is_empty() && self.passed.of_unknown_rank.is_empty() {
                 return first;

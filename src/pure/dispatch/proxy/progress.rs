@@ -49,6 +49,9 @@ pub(crate) struct Progress {
     near: usize,
     /// The cursor that found the last event, and that event's rank.
     found: (Rank, Rank),
+    /// How many more events and ranks the search may pass over in this poll. At 0 the next event is unknown, and
+    /// none may be chosen.
+    pub(super) steps_left: usize,
 }
 
 /// The context of a search: one proxy, its channel and the time.
@@ -64,7 +67,7 @@ pub(crate) struct Scope<'a> {
 }
 
 impl Progress {
-    pub fn new(service: &ProxyQos, start: Seq) -> Progress {
+    pub fn new(service: &ProxyQos, start: Seq, steps_left: usize) -> Progress {
         Progress {
             order: service.order,
             by_key: service.by_key,
@@ -80,6 +83,7 @@ impl Progress {
             cursors_left: 0,
             near: 0,
             found: (0, Rank::MAX),
+            steps_left,
         }
     }
 
@@ -113,6 +117,16 @@ impl Progress {
     /// Whether the FIFO cursor has passed this event, so that no new event can precede it.
     pub fn is_past(&self, seq: Seq) -> bool {
         self.order == Order::Fifo && seq < self.cursor(0)
+    }
+
+    /// Whether the search has to go on in the next poll.
+    pub fn is_interrupted(&self) -> bool {
+        self.steps_left == 0
+    }
+
+    /// Counts a step of the search.
+    pub fn step(&mut self) {
+        self.steps_left = self.steps_left.saturating_sub(1);
     }
 
     fn cursor(&self, rank: Rank) -> Seq {
@@ -152,6 +166,9 @@ impl Progress {
                 ranked.min()
             }
         };
+        if self.is_interrupted() {
+            return None;
+        }
         self.found = next.map_or((BY_AGE, Rank::MAX), |(rank, _, cursor)| (cursor, rank));
         next.map(|(rank, seq, _)| (rank, seq))
     }
@@ -169,6 +186,10 @@ impl Progress {
             {
                 return Some((early, seq));
             }
+            if self.is_interrupted() {
+                return None;
+            }
+            self.step();
             self.early.pop_first();
         }
         while let Some((rank, class)) = scope.index.next_class(self.order, self.position) {
@@ -176,9 +197,10 @@ impl Progress {
             if let Some(seq) = self.next_of_rank(view, scope, (rank, class), skip) {
                 return Some((rank, seq));
             }
-            if rank == Rank::MAX || self.order == Order::Fifo {
+            if rank == Rank::MAX || self.order == Order::Fifo || self.is_interrupted() {
                 return None;
             }
+            self.step();
             self.position = rank + 1;
         }
         None
@@ -195,7 +217,7 @@ impl Progress {
             return;
         }
         let next = view.next_seq(scope.channel).map(|next| next.min(scope.end));
-        let Some(next) = next.filter(|next| *next > self.seen) else { return };
+        let Some(mut next) = next.filter(|next| *next > self.seen) else { return };
         if self.position == Rank::MIN && self.timeout_ms == 0 && scope.index.knows_until(next) {
             // The proxy has not started yet: it starts at the lowest rank, which the index knows.
             let first = scope.index.next_class(self.order, Rank::MIN);
@@ -209,7 +231,12 @@ impl Progress {
         let mut first = oldest.map_or(ordinary_rank, |slot| rank(scope.service, &slot));
         let mut arrived = vec![ordinary_rank];
         let pending = view.active(scope.channel, self.seen, Timestamp(u64::MAX));
-        for (_, slot) in pending.take_while(|(seq, _)| *seq < next) {
+        for (seq, slot) in pending.take_while(move |(seq, _)| *seq < next) {
+            if self.is_interrupted() {
+                next = seq;
+                break;
+            }
+            self.step();
             arrived.push(class_rank(scope.service, &slot));
             first = first.min(rank(scope.service, &slot));
         }
@@ -246,7 +273,14 @@ impl Progress {
         let must_check =
             !ranked || (scope.service.start_time_supported && !scope.index.unstarted().is_empty());
         let mut seq = self.cursor(wanted);
+        let start = seq;
         let found = loop {
+            if seq > start {
+                self.step();
+            }
+            if self.is_interrupted() {
+                break None;
+            }
             if let Some(class) = class {
                 let Some(range) = class.next_near(seq, &mut self.near) else { break None };
                 seq = seq.max(range.first);
@@ -383,11 +417,16 @@ impl PassedEvents {
         self.unranked = None;
     }
 
-    /// The first unsettled event in order. Drops settled events on the way.
-    pub fn first(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
+    /// The first unsettled event in order, unless the steps that are `left` run out. Drops settled events on the way.
+    pub fn first(
+        &mut self,
+        view: &impl StateView,
+        scope: Scope,
+        left: &mut usize,
+    ) -> Option<(Rank, Seq)> {
         match scope.service.order {
             Order::Fifo => self.first_in_sequence(view, scope.proxy).map(|seq| (0, seq)),
-            _ => self.first_in_rank(view, scope),
+            _ => self.first_in_rank(view, scope, left),
         }
     }
 
@@ -404,17 +443,28 @@ impl PassedEvents {
         None
     }
 
-    fn first_in_rank(&mut self, view: &impl StateView, scope: Scope) -> Option<(Rank, Seq)> {
+    fn first_in_rank(
+        &mut self,
+        view: &impl StateView,
+        scope: Scope,
+        left: &mut usize,
+    ) -> Option<(Rank, Seq)> {
         if self.unranked.as_ref().is_none_or(|unranked| !unranked.is_empty()) {
             // Drop leading runs of settled events first, which would be slow to walk one by one.
             self.first_in_sequence(view, scope.proxy);
-            let unranked = self.unranked.replace(RoaringTreemap::new()).unwrap_or_else(|| {
+            let mut unranked = self.unranked.take().unwrap_or_else(|| {
                 let mut all = self.released.clone();
                 all.extend(self.returned.iter().flat_map(|range| range.first..=range.last));
                 all
             });
             let mut gone = SeqRanges::new();
-            for seq in unranked {
+            let slice = Vec::from_iter(unranked.iter().take(*left));
+            *left -= slice.len();
+            if let Some(last) = slice.last() {
+                unranked.remove_range(..=*last);
+            }
+            self.unranked = Some(unranked);
+            for seq in slice {
                 if !self.contains(seq) {
                     continue;
                 }
@@ -432,10 +482,11 @@ impl PassedEvents {
             }
             gone.iter().for_each(|range| self.drop_settled(range));
         }
-        while let Some(&(rank, seq)) = self.ranked.first() {
+        while let Some(&(rank, seq)) = self.ranked.first().filter(|_| *left > 0) {
             if self.contains(seq) && view.is_pending(scope.proxy, seq) {
                 return Some((rank, seq));
             }
+            *left -= 1;
             self.ranked.pop_first();
             if !view.is_pending(scope.proxy, seq) {
                 self.drop_settled(SeqRange::one(seq));

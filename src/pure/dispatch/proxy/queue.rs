@@ -22,7 +22,8 @@ use crate::dispatch::settle::pending::PendingSettlements;
 use crate::dispatch::settle::proposals::Proposals;
 use crate::dispatch::settle::subjects::Subjects;
 use crate::dispatch::settle::type_filter::TypeFilter;
-use crate::dispatch::{Action, ConsumerKey, Departure, ProxyView, SLICE_STEPS, StateView, UserKey};
+use crate::dispatch::slice::Slice;
+use crate::dispatch::{Action, ConsumerKey, Departure, ProxyView, StateView, UserKey};
 use crate::fairness::{Precedence, RoundRobin};
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -71,6 +72,7 @@ pub(crate) struct Queue {
     pub(super) paused_in_front: BTreeSet<Seq>,
     pub(crate) passed: PassedEvents,
     pub(crate) key_order: KeyOrder,
+    pub(crate) slice: Slice,
     /// How many more events may move into `key_order` in this poll.
     pub(crate) reads_left: usize,
     /// The turns in a row in which a fair proxy has used up those reads.
@@ -94,6 +96,10 @@ pub(crate) struct Queue {
     pub(crate) timed_out: Seq,
     /// Those of them that were delayed and had not timed out, each after its start time.
     pub(crate) passed_delayed: BTreeSet<(Timestamp, Seq)>,
+    /// Where the search for settled ones among them goes on.
+    pub(crate) delayed_checked: (Timestamp, Seq),
+    /// Whether the next poll may discard further events, which must not be delivered meanwhile.
+    pub(crate) awaits_discards: bool,
     /// When the next event times out.
     pub(crate) timeout_due: Option<Timestamp>,
     /// Returned events that must be checked for having expired meanwhile.
@@ -124,14 +130,26 @@ pub(crate) struct Queue {
 
 impl Queue {
     /// Creates the state. `handed_over`: the previous leader handed over in order.
-    pub fn new(id: ProxyId, definition: ProxyView, tenure: Tenure, handed_over: bool) -> Queue {
+    pub fn new(
+        id: ProxyId,
+        definition: ProxyView,
+        tenure: Tenure,
+        handed_over: bool,
+        slice: Slice,
+    ) -> Queue {
         let type_filter = TypeFilter::new(definition.start_seq, definition.start_seq);
         Queue {
             id,
             tenure,
-            progress: Progress::new(&definition.service, definition.start_seq),
+            progress: Progress::new(
+                &definition.service,
+                definition.start_seq,
+                slice.search_steps(),
+            ),
             timed_out: definition.start_seq,
             passed_delayed: BTreeSet::new(),
+            delayed_checked: (Timestamp(0), 0),
+            awaits_discards: false,
             timeout_due: None,
             pacing: Pacing::default(),
             rate: Rate::default(),
@@ -151,7 +169,8 @@ impl Queue {
             delayed: BTreeSet::new(),
             paused_in_front: BTreeSet::new(),
             passed: PassedEvents::default(),
-            reads_left: SLICE_STEPS,
+            slice,
+            reads_left: slice.steps,
             slices_read: 0,
             type_filter,
             filter: None,

@@ -15,7 +15,7 @@ use crate::dispatch::flow::demand::Terms;
 use crate::dispatch::flow::pacing::Pacing;
 use crate::dispatch::jobs::records::has_unused_attempt;
 use crate::dispatch::{
-    Action, ConsumerKey, Delivery, Need, SLICE_STEPS, SlotView, StateView, UserKey, WorkerKey,
+    Action, ConsumerKey, Delivery, Need, SlotView, StateView, UserKey, WorkerKey,
 };
 use crate::planted::{Bug, planted};
 use crate::types::{OrderKey, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits};
@@ -24,7 +24,7 @@ use crate::types::{OrderKey, Outcome, ProxyQos, Seq, SeqRange, Timestamp, limits
 const PAGE_WAIT_MS: u64 = 100;
 
 /// A fair proxy reads this many slices of a backlog before it chooses among their keys.
-const FAIR_SLICES: usize = 8;
+const FAIR_SLICES: usize = 16;
 
 /// A deliverable event.
 struct Candidate {
@@ -58,9 +58,12 @@ impl Queue {
         out: &mut Vec<Action>,
     ) -> usize {
         let mut given = 0;
-        // Once the reads are used up, only the end of the poll renews them.
-        if self.reads_left > 0 {
-            self.reads_left = SLICE_STEPS;
+        // Once the steps are used up, only the end of the poll renews them.
+        if !self.is_out_of_steps() {
+            self.renew_steps();
+        }
+        if self.awaits_discards {
+            return 0;
         }
         let may_deliver = self.may_deliver();
         if self.filter.is_some() {
@@ -94,7 +97,7 @@ impl Queue {
             if gone < batch
                 && self.turns.front().is_some()
                 && self.may_grow()
-                && self.reads_left > 0
+                && !self.is_out_of_steps()
                 && !self.pages.is_stalled
             {
                 // The rest of the batch is not deliverable yet; it will be collected into a new
@@ -112,6 +115,15 @@ impl Queue {
             self.end_demand();
         }
         given
+    }
+
+    /// Whether it has read ahead or searched as far as one poll allows.
+    pub fn is_out_of_steps(&self) -> bool {
+        self.reads_left == 0 || self.progress.is_interrupted()
+    }
+
+    pub fn renew_steps(&mut self) {
+        (self.reads_left, self.progress.steps_left) = (self.slice.steps, self.slice.search_steps());
     }
 
     /// How many events `rate_limit` and the limits on running events allow now.
@@ -213,7 +225,7 @@ impl Queue {
         let unwanted = self.unwanted_at_most(context.view);
         let elsewhere = out as u64 + self.settling.count() - settled + unwanted;
         let early = match service.start_time_supported {
-            true => context.index.unstarted_of(context.view, self.id).count(),
+            true => context.index.count_unstarted(context.view, self.id),
             false => 0,
         };
         let waiting = context.view.pending(self.id).saturating_sub(elsewhere + early);
@@ -324,6 +336,7 @@ impl Queue {
             if let Some(candidate) = self.check_deliverable(context, next) {
                 return Some(candidate);
             }
+            self.progress.step();
         }
     }
 

@@ -4,7 +4,8 @@ use crate::dispatch::SlotView;
 use crate::dispatch::channel::index::{EventIndex, Rank};
 use crate::types::{Discard, Order, Seq, SeqRanges, Timestamp};
 
-/// The most events examined in one call; the rest are chosen in the next.
+/// The most events examined in one call; the rest are chosen in the next. It is more than a slice, because each call
+/// may have to pass over all that are in flight.
 const EXAMINED_MAX: usize = 65_536;
 
 /// The events to choose from: those pending for one proxy, or for any proxy of a channel.

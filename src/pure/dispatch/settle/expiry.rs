@@ -9,7 +9,7 @@ use crate::dispatch::proxy::progress::Progress;
 use crate::dispatch::proxy::queue::Queue;
 use crate::dispatch::proxy::retries::Retries;
 use crate::dispatch::proxy::window::{State, WindowEntry};
-use crate::dispatch::{Need, SLICE_STEPS, SlotView, StateView};
+use crate::dispatch::{Need, SlotView, StateView};
 use crate::planted::{Bug, planted};
 use crate::types::{Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
@@ -32,9 +32,11 @@ impl Queue {
         let unscanned = self.skip_superseded(view, index);
         self.end_given_back(view, index, now);
         let timeouts = self.expire_old(view, index, now) | self.expire_delayed(view, now);
-        // Events that are about to expire take no room.
-        let excess = !timeouts && self.discard_excess(view, index, now);
-        unfiltered || unscanned || timeouts || excess
+        // Events that are about to be filtered, skipped or expired take no room.
+        let is_shrinking = unfiltered || unscanned || timeouts;
+        let excess = !is_shrinking && self.discard_excess(view, index, now);
+        self.awaits_discards = excess || (unfiltered && self.definition.service.max_events > 0);
+        is_shrinking || excess
     }
 
     /// Switches to the order of the current definition. Delivered events keep their state; all
@@ -71,7 +73,8 @@ impl Queue {
         for range in self.settling.iter() {
             self.had.insert_range(self.progress.passed(range));
         }
-        self.progress = Progress::new(&self.definition.service, self.definition.start_seq);
+        let (service, start) = (&self.definition.service, self.definition.start_seq);
+        self.progress = Progress::new(service, start, self.slice.search_steps());
     }
 
     /// Whether an event has ended for this proxy by its stop time or a timeout.
@@ -181,7 +184,7 @@ impl Queue {
             self.passed_delayed.clear();
             return false;
         }
-        for _ in 0..SLICE_STEPS {
+        for _ in 0..self.slice.steps {
             let next = view.next_unsettled(self.id, self.timed_out);
             let Some(seq) = next.filter(|seq| *seq < self.watermark()) else { return false };
             let channel = self.definition.channel;
@@ -230,11 +233,10 @@ impl Queue {
         }
         // Events that were cancelled long before their start must not pile up.
         if self.passed_delayed.len() as u64 > 2 * view.pending(self.id) {
-            let id = self.id;
-            self.passed_delayed.retain(|(_, seq)| view.next_unsettled(id, *seq) == Some(*seq));
+            self.forget_settled_delayed(view);
         }
         let service = self.definition.service;
-        for _ in 0..SLICE_STEPS {
+        for _ in 0..self.slice.steps {
             let Some(&(start, seq)) = self.passed_delayed.first() else { return false };
             // Their acceptance is long enough ago.
             if let Some(due) = service.timeout_end(Timestamp(0), start).filter(|due| *due > now) {
@@ -254,6 +256,16 @@ impl Queue {
             self.end_pending(view, SeqRange::one(seq), Outcome::Expired);
         }
         true
+    }
+
+    /// Removes the settled events from the next slice of `passed_delayed`.
+    fn forget_settled_delayed(&mut self, view: &impl StateView) {
+        let mut entries = self.passed_delayed.range(self.delayed_checked..).copied();
+        let slice = Vec::from_iter(entries.by_ref().take(self.slice.steps));
+        self.delayed_checked = entries.next().unwrap_or((Timestamp(0), 0));
+        for entry in slice.iter().filter(|(_, seq)| !view.is_pending(self.id, *seq)) {
+            self.passed_delayed.remove(entry);
+        }
     }
 
     /// Discards events beyond the proxy's `max_events`. Those in flight do not count: they cannot be
@@ -296,7 +308,8 @@ impl Queue {
             return false;
         }
         let candidates = ProxyBacklog { view, queue: self, end };
-        let chosen = discard::choose(&candidates, index, service.discard, excess);
+        let count = excess.min(self.slice.search_steps() as u64);
+        let chosen = discard::choose(&candidates, index, service.discard, count);
         chosen.iter().take(room).for_each(|range| self.end(view, range, Outcome::Discarded));
         !chosen.is_empty() && chosen.count() < excess && chosen.range_count() <= room
     }

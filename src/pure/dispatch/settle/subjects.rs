@@ -19,6 +19,8 @@ pub(crate) struct Subjects {
     /// Events before this sequence have superseded their predecessors, under `revision` of the proxy.
     scanned: Seq,
     revision: u64,
+    /// The channel's next sequence at the last scan.
+    end: Option<Seq>,
     /// While acks wait for filters: since when, and their next check.
     acks_wait_since: Option<Timestamp>,
     pub ack_check: Option<Timestamp>,
@@ -64,7 +66,10 @@ impl Queue {
     }
 
     fn scan_subjects(&mut self, view: &impl StateView, index: &EventIndex) -> bool {
-        for _ in 0..limits::DISPATCH_EVENTS_MAX {
+        // New events bring their own steps, so that the scan keeps up with any publisher.
+        let end = view.next_seq(self.definition.channel).unwrap_or_default();
+        let arrived = self.subjects.end.replace(end).map_or(0, |known| end.saturating_sub(known));
+        for _ in 0..self.slice.steps + limits::DISPATCH_EVENTS_MAX.min(arrived as usize) {
             let next = view.next_unsettled(self.id, self.subjects.scanned);
             let Some(newer) =
                 next.filter(|seq| *seq < self.watermark() && !self.is_settling_much())

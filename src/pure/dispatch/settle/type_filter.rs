@@ -152,7 +152,7 @@ impl Queue {
     /// continue at once.
     fn scan(&mut self, view: &impl StateView, index: &EventIndex, end: Seq) -> bool {
         let (owner, channel) = (Owner::Proxy(self.id), self.definition.channel);
-        let mut budget = limits::DISPATCH_EVENTS_MAX;
+        let mut budget = self.slice.steps;
         while self.type_filter.scanned < end {
             let run =
                 view.unsettled_from(self.id, self.type_filter.scanned).filter(|r| r.first < end);

@@ -20,6 +20,16 @@ fn facts(events: usize, service: ProxyQos) -> FakeFacts {
     facts
 }
 
+/// The first actions, which may take several polls while the index is built.
+fn first_actions(dispatcher: &mut Dispatcher, facts: &FakeFacts) -> Vec<Action> {
+    loop {
+        let actions = dispatcher.poll(facts, Timestamp(0));
+        if !actions.is_empty() || dispatcher.indexes.values().all(|index| index.is_ready()) {
+            return actions;
+        }
+    }
+}
+
 /// A round once chose again and again what it had no room to settle, and never ended.
 #[test]
 fn more_than_can_be_settled_at_once_is_discarded_by_and_by() {
@@ -28,7 +38,7 @@ fn more_than_can_be_settled_at_once_is_discarded_by_and_by() {
     let mut dispatcher = Dispatcher::new(Tenure(1));
     let mut left = 100_000;
     for _ in 0..2 {
-        let actions = dispatcher.poll(&facts, Timestamp(0));
+        let actions = first_actions(&mut dispatcher, &facts);
         let [action @ Action::Settle { proposal, parts, .. }] = &actions[..] else {
             panic!("one settlement: {actions:?}")
         };
@@ -51,7 +61,7 @@ fn the_lowest_priority_is_found_behind_any_number_of_others() {
         for (at, event) in facts.events.iter_mut().enumerate() {
             event.priority = if at < plain { 0 } else { 1 + i16::from(at > 1) };
         }
-        let actions = Dispatcher::new(Tenure(1)).poll(&facts, Timestamp(0));
+        let actions = first_actions(&mut Dispatcher::new(Tenure(1)), &facts);
         let [action @ Action::Settle { .. }] = &actions[..] else { panic!("{plain}: {actions:?}") };
         facts.apply(action);
         let settled: Vec<Seq> = facts.proxies[&PROXY].settled.keys().copied().collect();
@@ -70,7 +80,7 @@ fn higher_priorities_stay_until_all_lower_ones_have_gone() {
     }
     let mut dispatcher = Dispatcher::new(Tenure(1));
     while facts.pending(PROXY).len() > 50_000 {
-        let actions = dispatcher.poll(&facts, Timestamp(0));
+        let actions = first_actions(&mut dispatcher, &facts);
         assert!(!actions.is_empty(), "{} are left", facts.pending(PROXY).len());
         for action in &actions {
             let Action::Settle { proposal, parts, .. } = action else { panic!("{action:?}") };
@@ -93,7 +103,7 @@ fn a_pull_ends_after_its_events() {
     let pull = Pull { request: 1, events_max: 1 << 20, bytes_max: 1 << 30, deadline: Timestamp(0) };
     dispatcher.pull(consumer, pull).unwrap();
     let mut given = 0;
-    for action in dispatcher.poll(&facts, Timestamp(0)) {
+    for action in first_actions(&mut dispatcher, &facts) {
         match action {
             Action::Deliver { events, .. } => given += events.len(),
             Action::PullDone { delivered, .. } => return assert_eq!(given, delivered as usize),
@@ -108,7 +118,8 @@ fn a_pull_ends_after_its_events() {
 #[test]
 fn what_is_at_a_consumer_goes_to_nobody_else_when_a_verdict_on_it_falls() {
     let facts = facts(2, ProxyQos::default());
-    let mut queue = Queue::new(PROXY, facts.proxy(PROXY).unwrap(), Tenure(1), false);
+    let mut queue =
+        Queue::new(PROXY, facts.proxy(PROXY).unwrap(), Tenure(1), false, slice::Slice::DEFAULT);
     let state =
         State::InFlight { consumer: ConsumerKey(1), since: Timestamp(0), due: Timestamp(9) };
     queue.window.add(WindowEntry {
@@ -168,7 +179,7 @@ fn a_subscriber_knows_of_what_it_does_not_want() {
     let mode = Mode::Push { events: 10, bytes: 1000 };
     let member = ConsumerIdentity { client: 1, consumer: 1 };
     dispatcher.attach(&facts, (ConsumerKey(1), member), to, mode).unwrap();
-    let actions = dispatcher.poll(&facts, Timestamp(0));
+    let actions = first_actions(&mut dispatcher, &facts);
     let told = [4098, 8195].map(|before| Action::Passed { consumer: ConsumerKey(1), before });
     assert_eq!(actions, told);
 }

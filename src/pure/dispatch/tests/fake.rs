@@ -39,6 +39,10 @@ pub struct FakeFacts {
     pub started_early: Vec<(Seq, Timestamp)>,
     /// How often the record of an event was read.
     pub reads: Cell<usize>,
+    /// How often an unsettled event or a type was looked up.
+    pub lookups: Cell<usize>,
+    /// With `keep_latest`, the number of subjects, which the events take in turns.
+    pub subjects: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -66,6 +70,8 @@ impl Default for FakeFacts {
             proxies,
             started_early: Vec::new(),
             reads: Cell::new(0),
+            lookups: Cell::new(0),
+            subjects: None,
         }
     }
 }
@@ -209,6 +215,32 @@ impl FakeFacts {
         }
     }
 
+    /// Reads only the records that it returns, as the machine passes over whole chunks of others.
+    fn marked_where(
+        &self,
+        channel: ChannelId,
+        from: Seq,
+        is_wanted: impl Fn(Seq, &SlotView) -> bool,
+    ) -> impl Iterator<Item = (Seq, SlotView)> {
+        let seqs = (from.max(1)..self.end()).filter(move |seq| {
+            let (event, none) = (&self.events[*seq as usize - 1], Timestamp(0));
+            (event.priority, event.start, event.stop) != (0, none, none) && is_wanted(*seq, event)
+        });
+        seqs.filter_map(move |seq| Some((seq, self.slot(channel, seq)?)))
+    }
+
+    /// The pending events of this one's subject, in one direction.
+    fn of_subject(
+        &self,
+        id: ProxyId,
+        seq: Seq,
+        step: fn(Seq, u64) -> Option<Seq>,
+    ) -> impl Iterator<Item = Seq> {
+        let next =
+            move |seq: &Seq| step(*seq, self.subjects?).filter(|seq| (1..self.end()).contains(seq));
+        std::iter::successors(next(&seq), next).filter(move |seq| self.is_pending(id, *seq))
+    }
+
     pub fn pending(&self, id: ProxyId) -> BTreeSet<Seq> {
         let settled = |seq: &Seq| self.proxies[&id].settled.contains_key(seq);
         (1..self.end()).filter(|seq| !settled(seq)).collect()
@@ -218,11 +250,14 @@ impl FakeFacts {
 impl StateView for FakeFacts {
     fn next_unsettled(&self, proxy: ProxyId, from: Seq) -> Option<Seq> {
         let settled = &self.proxies.get(&proxy)?.settled;
-        (from.max(1)..self.end()).find(|seq| !settled.contains_key(seq))
+        self.lookups.update(|count| count + 1);
+        let mut settled = settled.range(from.max(1)..).map(|(seq, _)| *seq);
+        (from.max(1)..self.end()).find(|seq| settled.next() != Some(*seq))
     }
 
     fn last_unsettled(&self, proxy: ProxyId, upto: Seq) -> Option<Seq> {
         let settled = &self.proxies.get(&proxy)?.settled;
+        self.lookups.update(|count| count + 1);
         (1..self.end().min(upto.saturating_add(1))).rev().find(|seq| !settled.contains_key(seq))
     }
 
@@ -243,10 +278,17 @@ impl StateView for FakeFacts {
     }
 
     fn marked(&self, channel: ChannelId, from: Seq) -> impl Iterator<Item = (Seq, SlotView)> {
-        let slots =
-            (from.max(1)..self.end()).filter_map(move |s| Some((s, self.slot(channel, s)?)));
-        let none = Timestamp(0);
-        slots.filter(move |(_, s)| (s.priority, s.start, s.stop) != (0, none, none))
+        self.marked_where(channel, from, |_, _| true)
+    }
+
+    fn active(
+        &self,
+        channel: ChannelId,
+        from: Seq,
+        time: Timestamp,
+    ) -> impl Iterator<Item = (Seq, SlotView)> {
+        let is_awaited = |seq| self.proxies.keys().any(|id| self.is_pending(*id, seq));
+        self.marked_where(channel, from, move |seq, event| event.start > time || is_awaited(seq))
     }
 
     fn channels(&self) -> Vec<ChannelId> {
@@ -305,7 +347,10 @@ impl StateView for FakeFacts {
 
     fn types_in(&self, _: ChannelId, range: SeqRange) -> impl Iterator<Item = (SeqRange, TypeId)> {
         let last = range.last.min(self.end() - 1);
-        let kind = |seq: Seq| self.events[seq as usize - 1].kind;
+        let kind = |seq: Seq| {
+            self.lookups.update(|count| count + 1);
+            self.events[seq as usize - 1].kind
+        };
         (range.first.max(1)..=last).map(move |seq| (SeqRange::one(seq), kind(seq)))
     }
 
@@ -348,6 +393,18 @@ impl StateView for FakeFacts {
     /// It remembers only 100.
     fn started_early(&self, _: ChannelId, known: u64) -> Option<Vec<(Seq, Timestamp)>> {
         Some(self.started_early[known as usize..].to_vec()).filter(|events| events.len() <= 100)
+    }
+
+    fn keeps_latest(&self, _: ChannelId) -> bool {
+        self.subjects.is_some()
+    }
+
+    fn superseded_by(&self, proxy: ProxyId, newer: Seq) -> impl Iterator<Item = Seq> {
+        self.of_subject(proxy, newer, Seq::checked_sub)
+    }
+
+    fn superseding(&self, proxy: ProxyId, older: Seq) -> impl Iterator<Item = Seq> {
+        self.of_subject(proxy, older, Seq::checked_add)
     }
 
     // The fake has none of the following state. The tests of `delivery` cover it with a real machine.
@@ -412,24 +469,12 @@ impl StateView for FakeFacts {
         false
     }
 
-    fn keeps_latest(&self, _channel: ChannelId) -> bool {
-        false
-    }
-
     fn skipping_proxies(&self, _channel: ChannelId) -> Vec<ProxyId> {
         Vec::new()
     }
 
     fn obsolete(&self, _proxy: ProxyId) -> Option<&SeqRanges> {
         None
-    }
-
-    fn superseded_by(&self, _proxy: ProxyId, _newer: Seq) -> impl Iterator<Item = Seq> {
-        std::iter::empty()
-    }
-
-    fn superseding(&self, _proxy: ProxyId, _older: Seq) -> impl Iterator<Item = Seq> {
-        std::iter::empty()
     }
 
     fn sealed_from(&self, _channel: ChannelId, _from: Seq) -> Option<PageView<'_>> {

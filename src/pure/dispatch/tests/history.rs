@@ -29,7 +29,7 @@ fn history(count: u64, pending: &[Seq], mark: impl Fn(Seq, &mut SlotView)) -> Fa
 
 fn take_over(facts: &FakeFacts) -> Dispatcher {
     let mut dispatcher = Dispatcher::new(Tenure(3));
-    dispatcher.poll(facts, NOW);
+    actions(&mut dispatcher, facts, NOW);
     dispatcher
 }
 

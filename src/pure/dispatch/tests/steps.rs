@@ -1,6 +1,9 @@
 //! The longest poll does not grow with the backlog. Its length is the number of records that it reads.
 
+mod property;
+
 use super::fake::{CHANNEL, FakeFacts};
+use crate::dispatch::slice::Slice;
 use crate::dispatch::*;
 use crate::types::{ConsumerIdentity, Order, OrderKey, ProxyId, ProxyQos, Seq, Tenure, Timestamp};
 
@@ -14,7 +17,11 @@ struct Run {
     facts: FakeFacts,
     dispatcher: Dispatcher,
     now: Timestamp,
+    proxy: ProxyId,
+    /// The most records that a poll has read.
     longest: usize,
+    /// The same with its other lookups, and the delayed events that it has released.
+    most_steps: usize,
     delivered: Vec<Seq>,
 }
 
@@ -23,7 +30,8 @@ impl Run {
         let mut facts = FakeFacts::default();
         facts.add_proxy(PROXY, service);
         let dispatcher = Dispatcher::new(Tenure(1));
-        Run { facts, dispatcher, now: Timestamp(1), longest: 0, delivered: Vec::new() }
+        let (now, delivered) = (Timestamp(1), Vec::new());
+        Run { facts, dispatcher, now, proxy: PROXY, longest: 0, most_steps: 0, delivered }
     }
 
     /// Polls, and applies the settlements, until nothing is due.
@@ -31,13 +39,18 @@ impl Run {
         self.dispatcher.channel_touched(CHANNEL);
         while self.dispatcher.next_wakeup().is_some_and(|due| due <= self.now) {
             self.facts.reads.set(0);
+            self.facts.lookups.set(0);
+            let unstarted = self.unstarted();
             let actions = self.dispatcher.poll(&self.facts, self.now);
             self.longest = self.longest.max(self.facts.reads.get());
+            let released = unstarted.saturating_sub(self.unstarted());
+            let steps = self.facts.reads.get() + self.facts.lookups.get() + released;
+            self.most_steps = self.most_steps.max(steps);
             for action in actions {
                 match &action {
-                    Action::Settle { proposal, .. } => {
-                        self.facts.apply(&action);
-                        self.dispatcher.applied(PROXY, *proposal, false, self.now);
+                    Action::Settle { proxy, proposal, .. } => {
+                        let stale = self.facts.apply(&action);
+                        self.dispatcher.applied(*proxy, *proposal, stale, self.now);
                     }
                     Action::Deliver { events, .. } => {
                         self.delivered.extend(events.iter().map(|event| event.seq));
@@ -46,6 +59,10 @@ impl Run {
                 }
             }
         }
+    }
+
+    fn unstarted(&self) -> usize {
+        self.dispatcher.indexes.get(&CHANNEL).map_or(0, |index| index.unstarted().len() as usize)
     }
 
     /// Publishes in batches. `mark` gets each event with its number.
@@ -70,7 +87,7 @@ impl Run {
     fn attach(&mut self, events: u32) {
         let who = (CONSUMER, ConsumerIdentity { client: 1, consumer: 1 });
         let mode = Mode::Push { events, bytes: 1 << 30 };
-        self.dispatcher.attach(&self.facts, who, Attachment::Durable(PROXY), mode).unwrap();
+        self.dispatcher.attach(&self.facts, who, Attachment::Durable(self.proxy), mode).unwrap();
     }
 
     fn start_early(&mut self, seq: Seq) {
@@ -82,7 +99,10 @@ impl Run {
 /// Runs a scenario at two sizes. A slice of a cleanup may come on top at the larger one.
 fn assert_no_cliff(scenario: impl Fn(usize) -> Run) {
     let (small, large) = (scenario(SIZE).longest, scenario(10 * SIZE).longest);
-    assert!(large <= small + 2 * SLICE_STEPS, "a poll reads {small} records, and then {large}");
+    assert!(
+        large <= small + 2 * Slice::DEFAULT.steps,
+        "a poll reads {small} records, and then {large}"
+    );
 }
 
 #[test]

@@ -99,6 +99,16 @@ impl Settled {
         Some(SeqRange { first, last })
     }
 
+    /// The unsettled sequences up to `last`.
+    pub fn unsettled_upto(&self, last: Seq) -> SeqSet {
+        let mut unsettled = SeqSet::default();
+        if self.floor <= last {
+            unsettled.insert(SeqRange { first: self.floor, last });
+        }
+        unsettled.remove_all(&self.above);
+        unsettled
+    }
+
     /// The last unsettled sequence at or before `upto`.
     pub fn last_unsettled(&self, upto: Seq) -> Option<Seq> {
         let seq = self.above.run_upto(upto).map_or(Some(upto), |first| first.checked_sub(1));

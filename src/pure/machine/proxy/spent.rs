@@ -61,6 +61,10 @@ impl SpentJobs {
         self.contains(seq).then(|| self.notes.get(seq).cloned().unwrap_or_default())
     }
 
+    pub(in crate::machine) fn runs(&self) -> impl Iterator<Item = SeqRange> {
+        self.events.iter()
+    }
+
     /// Their sequences within a range, ascending.
     pub fn within(&self, range: SeqRange) -> impl Iterator<Item = Seq> {
         self.events.overlap(range).flat_map(|run| run.first..=run.last)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{EventIndex, Rank, lately_after, sorted};
-use crate::dispatch::{SLICE_STEPS, StateView};
+use crate::dispatch::StateView;
 use crate::types::{ChannelId, Seq, SeqRanges, Timestamp};
 
 /// A cleanup begins when the entries added exceed twice those that the last one has kept by this many.
@@ -33,25 +33,21 @@ impl EventIndex {
         (self.kept, self.entered, self.pages.newly_sealed) = (0, 0, 0);
     }
 
-    /// Whether [`EventIndex::clean`] has work.
-    pub fn is_being_cleaned(&self) -> bool {
-        self.cleanup.is_some()
-    }
-
-    /// Does one slice of the cleanup. The index must be current. Returns the events whose start will not be
+    /// Visits up to `left` entries. The index must be current and ready. Returns the events whose start will not be
     /// reported any more.
     pub fn clean(
         &mut self,
         view: &impl StateView,
         channel: ChannelId,
         now: Timestamp,
+        left: &mut usize,
     ) -> SeqRanges {
         let lately = lately_after(now);
         let needed =
             |seq| view.slot(channel, seq).filter(|slot| slot.waiting > 0 || slot.start > lately);
-        let (mut left, mut unreported) = (SLICE_STEPS, SeqRanges::new());
-        while let Some(next) = self.cleanup.filter(|_| left > 0) {
-            let before = left;
+        let mut unreported = SeqRanges::new();
+        while let Some(next) = self.cleanup.filter(|_| *left > 0) {
+            let before = *left;
             let gone;
             (gone, self.cleanup) = match next {
                 Next::Start(time, seq) => {
@@ -61,8 +57,7 @@ impl EventIndex {
                         moved.extend(slot.filter(|slot| slot.start < time).map(|_| (seq, time)));
                         slot.is_some()
                     };
-                    let (gone, rest) =
-                        retain_classes(&mut self.starts, (time, seq), &mut left, stays);
+                    let (gone, rest) = retain_classes(&mut self.starts, (time, seq), left, stays);
                     self.move_starts(view, channel, moved);
                     gone.iter().for_each(|range| self.with_start.remove(range));
                     unreported = gone.clone();
@@ -72,26 +67,25 @@ impl EventIndex {
                 Next::Priority(rank, seq) => {
                     let stays = |_, seq| needed(seq).is_some();
                     let (gone, rest) =
-                        retain_classes(&mut self.priorities, (rank, seq), &mut left, stays);
+                        retain_classes(&mut self.priorities, (rank, seq), left, stays);
                     self.with_priority.remove_all(&gone);
                     let rest = rest.map(|(rank, seq)| Next::Priority(rank, seq));
                     (gone, rest.or(Some(Next::Stop(Timestamp(0), 0))))
                 }
                 Next::Stop(time, seq) => {
                     let stays = |_, seq| needed(seq).is_some();
-                    let (gone, rest) =
-                        retain_classes(&mut self.stops, (time, seq), &mut left, stays);
+                    let (gone, rest) = retain_classes(&mut self.stops, (time, seq), left, stays);
                     self.with_stop.remove_all(&gone);
                     (gone, rest.map(|(time, seq)| Next::Stop(time, seq)).or(Some(Next::Ended(0))))
                 }
                 Next::Ended(seq) => {
                     let (gone, rest) =
-                        retain(&mut self.ended, seq, &mut left, |seq| needed(seq).is_some());
+                        retain(&mut self.ended, seq, left, |seq| needed(seq).is_some());
                     self.with_stop.remove_all(&gone);
                     (gone, rest.map(Next::Ended))
                 }
             };
-            self.kept += (before - left).saturating_sub(gone.count() as usize);
+            self.kept += (before - *left).saturating_sub(gone.count() as usize);
             if let Some(last) = gone.last_upto(Seq::MAX) {
                 self.complete_from = self.complete_from.max(last + 1);
                 self.built_for = view.proxies(channel).into_iter().collect();
