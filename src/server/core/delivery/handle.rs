@@ -73,8 +73,20 @@ pub(super) enum QueuedInput {
     FilterErrors(Option<ChannelId>, oneshot::Sender<BTreeMap<ChannelId, FilterErrors>>),
     Purged(ProxyId),
     Call(DispatcherCall),
+    /// A call that counts or lists delayed jobs.
+    Report(DispatcherCall),
     Consumers(ConsumerId, oneshot::Sender<Page<ConsumerSource, ConsumerId>>),
     InFlight(ProxyId, oneshot::Sender<Page<u64, ProxyId>>),
+}
+
+impl QueuedInput {
+    /// Whether its answer needs all delayed events of a channel.
+    pub fn counts_delayed(&self) -> bool {
+        matches!(
+            self,
+            Self::Explain(..) | Self::Backlogs(..) | Self::LegLedgers(..) | Self::Report(_)
+        )
+    }
 }
 
 /// An input that bypasses the queue.

@@ -21,12 +21,28 @@ impl Handle {
         &self,
         call: impl FnOnce(&mut Dispatcher, &MachinePair, Timestamp) -> T + Send + 'static,
     ) -> Option<T> {
+        self.call_as(QueuedInput::Call, call).await
+    }
+
+    /// The same for a call that counts or lists delayed jobs. It waits until a new leader has indexed them.
+    pub(crate) async fn report<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&mut Dispatcher, &MachinePair, Timestamp) -> T + Send + 'static,
+    ) -> Option<T> {
+        self.call_as(QueuedInput::Report, call).await
+    }
+
+    async fn call_as<T: Send + 'static>(
+        &self,
+        input: fn(DispatcherCall) -> QueuedInput,
+        call: impl FnOnce(&mut Dispatcher, &MachinePair, Timestamp) -> T + Send + 'static,
+    ) -> Option<T> {
         let (answer, result) = oneshot::channel();
         let call: DispatcherCall = Box::new(move |dispatcher, state, now| {
             // The caller may have gone.
             let _ = answer.send(call(dispatcher, state, now));
         });
-        self.enqueue(QueuedInput::Call(call)).await;
+        self.enqueue(input(call)).await;
         result.await.ok()
     }
 
@@ -61,7 +77,7 @@ impl Handle {
         let mut all = BTreeMap::new();
         for page in proxies.chunks(BACKLOGS_AT_ONCE) {
             let page = page.to_vec();
-            let found = self.with_dispatcher(move |dispatcher, state, now| {
+            let found = self.report(move |dispatcher, state, now| {
                 let activity = |id| Some((id, dispatcher.activity(state, id, now)?));
                 page.into_iter().filter_map(activity).collect::<Vec<_>>()
             });

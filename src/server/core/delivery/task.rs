@@ -62,6 +62,7 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         pager: Pager::new(Timestamp(0)),
         has_schedule_timer: false,
         has_awaited_settlement: false,
+        held_reports: Vec::new(),
     };
     (task, Handle::new(queued_in, urgent_in, shared))
 }
@@ -112,6 +113,8 @@ struct Task<C: Cluster, E> {
     has_schedule_timer: bool,
     /// Whether a settlement of this round came with a pull, so that a worker is idle until its commit.
     has_awaited_settlement: bool,
+    /// The reports that wait until the indexes of a new tenure are built.
+    held_reports: Vec<QueuedInput>,
 }
 
 /// The input that starts a round.
@@ -146,6 +149,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             }
             self.drain_inputs();
             self.round();
+            std::mem::take(&mut self.held_reports).into_iter().for_each(|report| self.ask(report));
             self.shared.longest_step.note(began, self.env.monotonic());
             if self.overtaken || self.driver.as_ref().is_none_or(Driver::is_ready_to_hand_over) {
                 // A caller may have given up.
@@ -330,6 +334,11 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         if tenure != self.driver.as_ref().map(Driver::tenure) {
             self.set_tenure(tenure);
         }
+        let is_building = |driver: &mut Driver| driver.dispatcher_mut().is_building_indexes();
+        if ask.counts_delayed() && !self.overtaken && self.driver.as_mut().is_some_and(is_building)
+        {
+            return self.held_reports.push(ask);
+        }
         match ask {
             QueuedInput::Request(request) => self.request(request),
             QueuedInput::SettleAndPull(requests) => self.settle_and_pull(requests),
@@ -395,7 +404,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     let _ = answer.send(driver.in_flight_page(first, PAGE_ITEMS));
                 }
             }
-            QueuedInput::Call(call) => {
+            QueuedInput::Call(call) | QueuedInput::Report(call) => {
                 if let Some(driver) = &mut self.driver {
                     let now = self.cluster.now();
                     self.cluster.read_pair(|state| call(driver.dispatcher_mut(), &state, now));
