@@ -33,7 +33,7 @@ impl AdminContext {
         query: JobQuery,
     ) -> Result<JobPage, Rejection> {
         let id = self.read_proxy(channel, name, |_, _, proxy| Ok(proxy.id()))?;
-        let page = self.delivery().with_dispatcher(move |dispatcher, state, now| {
+        let page = self.delivery().report(move |dispatcher, state, now| {
             Some((dispatcher.jobs(state, id, query, now)?, now))
         });
         let (mut page, listed) = page.await.ok_or_else(no_longer_leader)?.ok_or_else(|| {
