@@ -144,6 +144,11 @@ impl Caller {
         &self.api
     }
 
+    /// Its connection.
+    pub(super) fn peer(&self) -> &Arc<Peer> {
+        &self.peer
+    }
+
     /// Who the caller is, as this node knew it when the request came.
     pub fn principal(&self) -> &Principal {
         &self.principal

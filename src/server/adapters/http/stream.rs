@@ -9,7 +9,7 @@ use std::time::Duration;
 use aqueduct_client::unstable::Room;
 use axum::body::Body;
 use axum::http::HeaderMap;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde_json::json;
@@ -39,6 +39,8 @@ use crate::wire::features;
 /// A stream without events gets a comment at this interval, which keeps load balancers from closing it.
 /// A reader may ask for a shorter one, to notice sooner that its node hangs.
 pub const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(30);
+/// The header without which nginx would collect the pieces of an answer.
+pub const UNBUFFERED: (&str, &str) = ("x-accel-buffering", "no");
 /// A stream ends when its reader takes nothing for this long. The reader can resume it.
 pub const STALL_MAX: Duration = Duration::from_secs(30);
 /// The events that the leader sends ahead of a stream's reader, and their bytes.
@@ -127,11 +129,9 @@ pub async fn open(
     let chunks = futures::stream::poll_fn(move |cx| {
         receiver.poll_recv(cx).map(|chunk| chunk.map(Ok::<_, Infallible>))
     });
-    // nginx would otherwise collect the messages.
-    let unbuffered = (HeaderName::from_static("x-accel-buffering"), "no");
-    let headers = [(CONTENT_TYPE, EVENT_STREAM), (CACHE_CONTROL, "no-store"), unbuffered];
+    let headers = [(CONTENT_TYPE, EVENT_STREAM), (CACHE_CONTROL, "no-store")];
     let applied = [("preference-applied", format!("keep-alive={}", keep_alive_every.as_secs()))];
-    Ok((headers, applied, end, Body::from_stream(chunks)).into_response())
+    Ok((headers, [UNBUFFERED], applied, end, Body::from_stream(chunks)).into_response())
 }
 
 fn keep_alive_interval(headers: &HeaderMap) -> Duration {

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use serde_json::Value;
 
 use super::script::run;
 use super::{follower, node};
 use crate::http::client::{Answer, Http};
-use crate::support::{Cluster, SOON, cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, cluster, secured_cluster};
 
 const WAITS: usize = 40;
 /// Less than a follower waits without asking the leader, so that only a wake-up is in time.
@@ -123,5 +126,89 @@ async fn a_cancellation_of_pending_events_is_woken_by_their_skip_or_their_lease(
     for scripts in [Vec::from_iter(waiting), Vec::from_iter(running)] {
         let script = scripts.join("\n");
         tokio::time::timeout(WOKEN_WITHIN, run(&http, &script)).await.expect("they are woken");
+    }
+}
+
+/// The rest of the answer to a request for `path`, after two heartbeats.
+async fn after_heartbeats(http: &Http, path: &str) -> Incoming {
+    let path = format!("/v1/channels/c/{path}wait_ms=100");
+    let answer = http.header("prefer", "keep-waiting=99000").open("GET", &path, "").await.unwrap();
+    assert_eq!(answer.status(), 200);
+    assert_eq!(answer.headers()["preference-applied"], "keep-waiting=60000");
+    assert_eq!(answer.headers()["x-accel-buffering"], "no");
+    let (mut body, mut heartbeats) = (answer.into_body(), Vec::new());
+    while heartbeats.len() < 2 {
+        let frame = tokio::time::timeout(WOKEN_WITHIN, body.frame()).await.expect("a heartbeat");
+        heartbeats.extend(frame.unwrap().unwrap().into_data().unwrap());
+    }
+    assert!(heartbeats.iter().all(|byte| *byte == b'\n'), "{heartbeats:?}");
+    body
+}
+
+async fn json_at_end(body: Incoming) -> Value {
+    let rest = tokio::time::timeout(WOKEN_WITHIN, body.collect()).await.expect("the answer ends");
+    serde_json::from_slice(&rest.unwrap().to_bytes()).unwrap()
+}
+
+#[tokio::test]
+async fn a_request_that_keeps_waiting_gets_heartbeats_and_then_its_answer() {
+    let cluster = cluster(3, &[]).await;
+    create_channel(&cluster, "keep_last=true").await;
+    let nodes = [node(&cluster, cluster.leader().await), follower(&cluster).await];
+    for (seq, http) in (1..).zip(nodes) {
+        let subject = after_heartbeats(&http, &format!("subjects/{seq}?")).await;
+        // The answer has several pieces, and takes room.
+        let data = "x".repeat(300_000);
+        let events = format!("/v1/channels/c/events?subject={seq}");
+        http.header("content-type", "text/plain")
+            .send("POST", &events, data.clone())
+            .await
+            .json(200);
+        assert_eq!(json_at_end(subject).await["event"]["data"], data);
+
+        let job =
+            after_heartbeats(&http, &format!("proxies/w/jobs/status?id={seq}&seq={seq}&")).await;
+        let cancel = format!(r#"POST /channels/c/proxies/w/jobs/cancel {{"seqs":[{seq}]}} -> 200"#);
+        run(&http, &cancel).await;
+        assert_eq!(json_at_end(job).await["phase"], "cancelled");
+    }
+}
+
+#[tokio::test]
+async fn a_request_keeps_waiting_only_for_as_long_as_it_prefers() {
+    let cluster = cluster(1, &[]).await;
+    create_channel(&cluster, "keep_last=true").await;
+    cluster.lines(&["pub", "c", "one"]).await;
+    let http = node(&cluster, 1).header("prefer", "keep-waiting=3000");
+    let (job, subject) = tokio::join!(
+        http.get("/v1/channels/c/proxies/w/jobs/status?id=1&seq=1&wait_ms=100"),
+        http.get("/v1/channels/c/subjects/a?wait_ms=100"),
+    );
+    assert!(job.body.starts_with(b"\n"), "{job:?}");
+    assert_eq!(job.json(200)["phase"], "waiting");
+    assert_eq!(subject.json(200), Value::Null);
+    // No heartbeat comes before these answers, so they keep their status.
+    let script = r#"
+        GET /channels/c/subjects/a -> 404 {"error":{"code":"not_found"}}
+        GET /channels/c/subjects/a?wait_ms=3000 -> 404 {"error":{"code":"not_found"}}
+        GET /channels/d/subjects/a?wait_ms=100 -> 404 {"error":{"code":"unknown_channel"}}"#;
+    run(&http, script).await;
+    let unknown = http.get("/v1/channels/c/proxies/w/jobs/status?id=x&wait_ms=100").await;
+    assert!(!unknown.headers.contains_key("preference-applied"), "{unknown:?}");
+    assert_eq!(unknown.json(200)["phase"], "unknown");
+}
+
+#[tokio::test]
+async fn an_error_after_a_heartbeat_ends_the_answer_with_null() {
+    let cluster = secured_cluster(1, "").await;
+    create_channel(&cluster, "keep_last=true").await;
+    let root = node(&cluster, 1).token(CLIENT_TOKEN);
+    let user = node(&cluster, 1).token(&cluster.add_user("shop", &["--consume", "c"]).await);
+    for (http, change) in
+        [(&user, "DELETE /users/shop -> 200"), (&root, "DELETE /channels/c -> 200")]
+    {
+        let answer = after_heartbeats(http, "subjects/a?").await;
+        run(&root, change).await;
+        assert_eq!(json_at_end(answer).await, Value::Null, "{change}");
     }
 }

@@ -1,5 +1,6 @@
 //! A proxy's jobs: listing them, the state of one, retrying, starting or cancelling them, and giving them up.
 
+use axum::http::HeaderMap;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -8,7 +9,7 @@ use utoipa_axum::routes;
 use super::{Reply, ok, warned};
 use crate::adapters::http::extract::{Json, Path, Query};
 use crate::adapters::http::pull::in_range;
-use crate::adapters::http::wait::Wait;
+use crate::adapters::http::wait::{self, Wait};
 use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::waits::Awaited;
@@ -77,37 +78,43 @@ struct StatusQuery {
 ///
 /// It needs the right `publish` or `consume`. An id that the cluster does not know has the phase `unknown`.
 #[utoipa::path(get, path = "/v1/channels/{channel}/proxies/{proxy}/jobs/status", tag = "proxies",
-    params(StatusQuery),
+    params(StatusQuery, ("Prefer" = Option<String>, Header, nullable = false, example = "keep-waiting=60000",
+        description = "`keep-waiting=MS`: wait for up to MS in all, and send a newline after each `wait_ms`. \
+            An answer that has begun so has the status 200, and is `null` in place of an error.")),
     responses((status = 200, description = "Its state.", body = Answer<Warned<JobStatusReport>>)))]
 async fn get_job_status(
     caller: Caller,
     Path((channel, proxy)): Path<(Name, Name)>,
     Query(query, warnings): Query<StatusQuery>,
+    headers: HeaderMap,
 ) -> Reply {
-    let wait_ms = in_range("wait_ms", query.wait_ms.unwrap_or(0), 0, limits::PULL_WAIT_MS_MAX)?;
-    let job = job_ref(query.id, query.seq, query.subject);
-    let results = query.results.as_ref();
-    let answer = tokio::select! {
-        answer = await_job(&caller, (&channel, &proxy), job, results, wait_ms) => answer?,
-        reason = caller.ended(), if wait_ms > 0 => return Err(reason.into()),
-    };
-    ok(&warned(job_status_report(&answer), warnings))
+    let StatusQuery { id, seq, subject, results, wait_ms } = query;
+    let job = job_ref(id, seq, subject);
+    wait::answer(caller, &headers, wait_ms, |caller, wait| async move {
+        let answer = await_job(&caller, (&channel, &proxy), job, results.as_ref(), wait).await?;
+        ok(&warned(job_status_report(&answer), warnings))
+    })
+    .await
 }
 
-/// The status at the job's end, or after `wait_ms`.
+/// The status at the job's end, or at the end of `wait`.
 async fn await_job(
     caller: &Caller,
     (channel, proxy): (&Name, &Name),
     mut job: JobRef,
     results: Option<&Name>,
-    wait_ms: u64,
+    mut wait: Wait,
 ) -> Result<Answer<JobStatus>, ApiError> {
-    let (mut wait, waits) = (Wait::begin(caller, wait_ms), &caller.api().options().waits);
+    let waits = &caller.api().options().waits;
     loop {
         let next_event = waits.next_event(channel, proxy);
         let pending = {
             let there = wait.at_leader();
             let answer = caller.admin().job_status(channel, proxy, &job, results, there).await?;
+            // Nothing may ever wake this wait, so the client decides whether to go on.
+            if answer.value.phase == JobPhase::Unknown {
+                wait.shorten();
+            }
             if answer.value.phase.has_ended() || wait.is_over() {
                 return Ok(answer);
             }

@@ -1,6 +1,6 @@
 //! The last event of each subject: reading, awaiting, listing and cancelling it.
 
-use axum::http::{StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -10,13 +10,12 @@ use utoipa_axum::routes;
 use super::selection::Selection;
 use super::{EventListing, EventView, event_answer, page_answer, page_query};
 use crate::adapters::http::extract::{Json, Path, Query};
-use crate::adapters::http::pull::in_range;
-use crate::adapters::http::wait::Wait;
+use crate::adapters::http::wait::{self, Wait};
 use crate::adapters::http::warning::Warnings;
 use crate::adapters::http::{Api, ApiError, Caller};
 use crate::core::machine::SubjectKey;
 use crate::core::waits::Awaited;
-use crate::types::{Name, Seq, limits};
+use crate::types::{Name, Seq};
 use crate::wire::admin::{EventPage, SubjectCancelled};
 
 pub(super) fn routes() -> OpenApiRouter<Api> {
@@ -61,35 +60,38 @@ struct WaitQuery {
 ///
 /// The channel must have `keep_last`. Answers 404 with the code `not_found` if there is no such event.
 #[utoipa::path(get, path = "/v1/channels/{channel}/subjects/{subject}", tag = "events",
-    params(WaitQuery),
+    params(WaitQuery, ("Prefer" = Option<String>, Header, nullable = false, example = "keep-waiting=60000",
+        description = "`keep-waiting=MS`: wait for up to MS in all, and send a newline after each `wait_ms`. \
+            An answer that has begun so has the status 200, and is `null` in place of an error.")),
     responses((status = 200, description = "The event", body = EventView)))]
 async fn get_subject(
     caller: Caller,
     Path((channel, subject)): Path<(Name, String)>,
-    Query(query, warnings): Query<WaitQuery>,
+    Query(WaitQuery { wait_ms, after }, warnings): Query<WaitQuery>,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let wait_ms = in_range("wait_ms", query.wait_ms.unwrap_or(0), 0, limits::PULL_WAIT_MS_MAX)?;
-    let page = tokio::select! {
-        page = await_subject(&caller, &channel, &subject, query.after.unwrap_or(0), wait_ms) => page?,
-        reason = caller.ended(), if wait_ms > 0 => return Err(reason.into()),
-    };
-    event_answer(&caller, page, warnings).await.ok_or_else(|| {
-        let which = query.after.map(|seq| format!(" after sequence {seq}")).unwrap_or_default();
-        let message = format!("channel '{channel}' has no event of this subject{which}");
-        ApiError::new(StatusCode::NOT_FOUND, "not_found", message)
-            .hint(format!("wait_ms waits for one; GET /v1/channels/{channel}/subjects lists all"))
+    wait::answer(caller, &headers, wait_ms, move |caller, wait| async move {
+        let page = await_subject(&caller, &channel, &subject, after.unwrap_or(0), wait).await?;
+        event_answer(&caller, page, warnings).await.ok_or_else(|| no_event(&channel, after))
     })
+    .await
 }
 
-/// A page with the subject's last event once that is above `after`, or an empty one after `wait_ms`.
+fn no_event(channel: &Name, after: Option<Seq>) -> ApiError {
+    let which = after.map(|seq| format!(" after sequence {seq}")).unwrap_or_default();
+    let message = format!("channel '{channel}' has no event of this subject{which}");
+    ApiError::new(StatusCode::NOT_FOUND, "not_found", message)
+        .hint(format!("wait_ms waits for one; GET /v1/channels/{channel}/subjects lists all"))
+}
+
+/// A page with the subject's last event once that is above `after`, or an empty one at the end of `wait`.
 async fn await_subject(
     caller: &Caller,
     channel: &Name,
     subject: &str,
     after: Seq,
-    wait_ms: u64,
+    mut wait: Wait,
 ) -> Result<EventPage, ApiError> {
-    let mut wait = Wait::begin(caller, wait_ms);
     loop {
         let page = caller.admin().subject_page(channel, subject, after, wait.at_leader()).await?;
         if !page.events.is_empty() || wait.is_over() {
