@@ -43,6 +43,8 @@ pub struct FakeFacts {
     pub lookups: Cell<usize>,
     /// With `keep_latest`, the number of subjects, which the events take in turns.
     pub subjects: Option<u64>,
+    /// None of them is remembered.
+    pub page_changes: u64,
 }
 
 #[derive(Debug)]
@@ -72,6 +74,7 @@ impl Default for FakeFacts {
             reads: Cell::new(0),
             lookups: Cell::new(0),
             subjects: None,
+            page_changes: 0,
         }
     }
 }
@@ -407,6 +410,10 @@ impl StateView for FakeFacts {
         self.of_subject(proxy, older, Seq::checked_add)
     }
 
+    fn page_changes(&self, _: ChannelId) -> u64 {
+        self.page_changes
+    }
+
     // The fake has none of the following state. The tests of `delivery` cover it with a real machine.
 
     fn filter(&self, _proxy: ProxyId) -> Option<FilterView> {
@@ -479,10 +486,6 @@ impl StateView for FakeFacts {
 
     fn sealed_from(&self, _channel: ChannelId, _from: Seq) -> Option<PageView<'_>> {
         None
-    }
-
-    fn page_changes(&self, _channel: ChannelId) -> u64 {
-        0
     }
 
     fn changed_pages(&self, _channel: ChannelId, _known: u64) -> Option<Vec<SeqRange>> {

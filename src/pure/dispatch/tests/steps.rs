@@ -186,3 +186,60 @@ fn a_cleanup_removes_settled_events_and_a_later_proxy_still_gets_them_in_order()
     run.settle();
     assert_eq!(run.delivered, [6, 1, 2]);
 }
+
+#[test]
+fn missed_changes_of_pages_have_no_long_step_and_loaded_events_come_in_order() {
+    assert_no_cliff(|size| {
+        let mut run = Run::new(ProxyQos { order: Order::Priority, ..ProxyQos::default() });
+        run.publish(size, |number, event| event.priority = i16::from(number + 1 < size as u64));
+        // The index has not seen this record, as if it had been sealed.
+        run.facts.events[size - 1].priority = 2;
+        run.facts.page_changes += 1;
+        run.attach(2);
+        run.settle();
+        assert_eq!(run.delivered, [size as Seq, 1]);
+        run
+    });
+}
+
+/// A new leader that has done one poll. The last event is the only one that is due.
+fn amid_first_index() -> Run {
+    let mut run = Run::new(ProxyQos::default());
+    run.facts.events = vec![SlotView { start: LATER, ..FakeFacts::plain(2, 10) }; SIZE];
+    run.facts.events.push(FakeFacts::plain(2, 10));
+    run.dispatcher.poll(&run.facts, run.now);
+    assert!(run.dispatcher.is_building_indexes());
+    run
+}
+
+#[test]
+fn a_pull_that_does_not_wait_outlasts_the_first_index() {
+    let mut run = amid_first_index();
+    let who = (CONSUMER, ConsumerIdentity { client: 1, consumer: 1 });
+    run.dispatcher.attach(&run.facts, who, Attachment::Durable(PROXY), Mode::Pull).unwrap();
+    let pull = Pull { request: 1, events_max: 5, bytes_max: 1 << 30, deadline: Timestamp(0) };
+    run.dispatcher.pull(CONSUMER, pull).unwrap();
+    run.settle();
+    assert_eq!(run.delivered, [SIZE as Seq + 1]);
+}
+
+#[test]
+fn a_report_amid_the_first_index_counts_all_delayed_events() {
+    let mut run = amid_first_index();
+    let activity = run.dispatcher.activity(&run.facts, PROXY, run.now).unwrap();
+    assert_eq!(activity.delayed, SIZE as u64);
+}
+
+#[test]
+fn a_subscriber_gets_many_events_of_one_start_time_once_and_in_order() {
+    let mut run = Run::new(ProxyQos::default());
+    let who = (CONSUMER, ConsumerIdentity { client: 1, consumer: 1 });
+    let types = Default::default();
+    let to = Attachment::Volatile { channel: CHANNEL, next_seq: 1, types, resumes: None };
+    let mode = Mode::Push { events: 1 << 20, bytes: 1 << 30 };
+    run.dispatcher.attach(&run.facts, who, to, mode).unwrap();
+    run.publish(SIZE, |_, event| event.start = LATER);
+    run.now = LATER;
+    run.settle();
+    assert!(run.delivered.into_iter().eq(1..=SIZE as Seq));
+}
