@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"strings"
 	"time"
 )
 
@@ -116,21 +117,48 @@ func (q *Queue[T]) status(ctx context.Context, job Accepted, results string, wai
 	return answer, q.client.get(ctx, path, waits, answer)
 }
 
-// A node holds one request for a job or a subject for heldMax, and may then be silent for heldSilence.
-// One that hangs is noticed only after both, and each request costs the cluster a read.
+// A wait for a job or a subject gets an answer or a heartbeat after heldMax. The node may then be silent for heldSilence.
+// One that hangs is noticed only after both.
 const (
 	heldMax     = 4 * time.Second
 	heldSilence = 2 * time.Second
+	// With this preference, a node sends heartbeats and holds a request for up to a minute.
+	keepWaiting = "keep-waiting"
 )
 
-// get sends a request whose path has a query. If it waits, the node holds it for a part of the client's timeout.
+// get sends a request whose path has a query. If it waits and only heartbeats come, into stays empty.
 func (c *Client) get(ctx context.Context, path string, waits bool, into answer) *Error {
 	r := request{method: "GET", into: into}
 	if waits {
 		r.wait, r.silence = max(min(heldMax, c.timeout/4), time.Second), heldSilence
+		r.headers = map[string]string{"Prefer": keepWaiting + "=60000"}
 	}
 	r.path = fmt.Sprintf("%s&wait_ms=%d", path, r.wait.Milliseconds())
-	return c.call(ctx, r)
+	return c.repeat(ctx, c.timeout, func(limited context.Context) *Error {
+		held, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		endLimit := context.AfterFunc(limited, func() { cancel(context.Cause(limited)) })
+		defer endLimit()
+		var hasHeartbeats bool
+		e := c.atNode(held, func(n *node) *Error {
+			x, e := c.open(held, n, r)
+			if e != nil {
+				return e
+			}
+			if hasHeartbeats = strings.HasPrefix(x.Header.Get("Preference-Applied"), keepWaiting); hasHeartbeats {
+				endLimit()
+			}
+			if e = c.read(n, r, x); hasHeartbeats && e != nil && e.Code == "bad_answer" {
+				return nil // The answer is null, which is no cause to leave the node.
+			}
+			return e
+		})
+		r.headers = nil // A gateway may hold heartbeats back.
+		if hasHeartbeats && ctx.Err() == nil {
+			return nil // The caller asks again, so the time for repeats begins anew.
+		}
+		return e
+	})
 }
 
 // leavesOnlyResults says whether a status is refused for a cause that does not affect the channel of results.
@@ -201,6 +229,8 @@ func (q *Queue[T]) Result(ctx context.Context, job Accepted, into any) error {
 				return q.storedResult(ctx, job)
 			case e != nil:
 				return nil, e
+			case answer.Phase == "":
+				continue
 			case answer.Phase == PhaseFailed || answer.Phase == PhaseCancelled:
 				return nil, &JobFailedError{ID: answer.ID, Reason: answer.Reason}
 			case answer.Phase == PhaseSucceeded && answer.Result == nil:

@@ -20,6 +20,9 @@ func (c *Client) last(ctx context.Context, channel, subject string, after uint64
 	if e != nil {
 		return nil, e
 	}
+	if !answer.isOfNode() {
+		return nil, nil
+	}
 	return answer.eventOrNil(), nil
 }
 
