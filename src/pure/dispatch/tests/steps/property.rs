@@ -117,12 +117,17 @@ impl Mix {
         self.has_service(|service| service.max_events > 0 && is_ranked(service.discard))
     }
 
-    /// A fair proxy chooses among the keys that it has read so far. And deliveries go on while discards wait for
-    /// expiry or superseding.
+    /// A fair proxy chooses among the keys that it has read so far. Deliveries go on while discards wait for expiry
+    /// or superseding. And an ordered key waits for the commit of those, which comes between two slices.
     fn depends_on_slices(&self) -> bool {
         let keeps_latest = self.operations.iter().any(|op| matches!(op, Operation::KeepLatest));
-        let shrinks = |service: &ProxyQos| service.timeout_ms > 0 || keeps_latest;
-        self.has_service(|of| of.fair_by_key || (of.max_events > 0 && shrinks(of)))
+        let has_stops = !matches!(self.stop.share, Share::None);
+        self.has_service(|service| {
+            let (shrinks, discards) =
+                (service.timeout_ms > 0 || keeps_latest, service.max_events > 0);
+            let blocks_keys = service.by_key && (shrinks || discards || has_stops);
+            service.fair_by_key || (discards && shrinks) || blocks_keys
+        })
     }
 
     /// Publishes a backlog, and carries out the operations. Returns the run, and the longest poll of each operation.
@@ -227,7 +232,7 @@ fn the_longest_poll_does_not_grow_with_the_backlog() {
 
 #[test]
 fn slices_do_not_change_what_is_delivered() {
-    let mixes = (0..5 * SEEDS).map(|seed| (seed, Mix::new(seed)));
+    let mixes = (0..10 * SEEDS).map(|seed| (seed, Mix::new(seed)));
     for (seed, mix) in mixes.filter(|(_, mix)| !mix.depends_on_slices()) {
         let (sliced, whole) = (mix.run(SIZE, SMALL).0, mix.run(SIZE, UNLIMITED).0);
         assert_eq!(sliced.delivered, whole.delivered, "seed {seed}: {mix:?}");
