@@ -1,6 +1,7 @@
 // Calls: attempts that are repeated until one succeeds, a node refuses, or the time is up.
 
 import { AqueductError, OutcomeUnknown, VersionConflict } from "./errors.js";
+import { KEEP_WAITING } from "./exchange.js";
 import type { Nodes, Request, Send } from "./nodes.js";
 import { isFull, lacksRoom, type Failure, type Outcome } from "./outcomes.js";
 import { repeatsSettlement } from "./rules.js";
@@ -39,20 +40,39 @@ export function call<T>(nodes: Nodes, request: Request, patience?: Patience): Pr
   return repeat(nodes, (cancellation) => nodes.attempt<T>(request, cancellation), patience);
 }
 
-/** A node holds one `poll` for at most so long. Each costs the cluster a read. */
+/** A `poll` gets an answer or a heartbeat after at most so long. */
 export const POLL_MS_MAX = 4_000;
-/** Then it may be silent for so long. A node that hangs is noticed only after both. */
+/** Then the node may be silent for so long. One that hangs is noticed only after both. */
 const POLL_SILENCE_MS = 2_000;
+/** A node that sends heartbeats holds a `poll` for at most so long. */
+export const KEEP_WAITING_MS_MAX = 60_000;
 
-/** Repeats a caller's request that may wait at the node. Then it must not take a connection from those who publish. */
-export function poll<T>(nodes: Nodes, send: Send, request: Request, signal?: AbortSignal): Promise<T> {
-  if (!request.waitMs) return send<T>(request, signal);
-  return call<T>(nodes, { ...request, silenceMs: POLL_SILENCE_MS }, { signal, isCallers: true });
-}
-
-/** How long the next `poll` of a wait until `end` is held. */
-export function pollMs(nodes: Nodes, end: number): number {
-  return Math.ceil(Math.max(Math.min(end - now(), POLL_MS_MAX, nodes.timeoutMs / 4), 0));
+/**
+ * Makes one request of a caller's wait until `end`. Its path must have a query.
+ * Resolves without an answer if only heartbeats came, so that the caller asks again.
+ */
+export async function poll<T>(
+  nodes: Nodes,
+  send: Send,
+  request: Request & { expects: string },
+  end: number,
+  signal?: AbortSignal,
+): Promise<T | undefined> {
+  const leftMs = Math.ceil(Math.min(end - now(), KEEP_WAITING_MS_MAX));
+  const waitMs = Math.ceil(Math.min(leftMs, POLL_MS_MAX, nodes.timeoutMs / 4));
+  // Only a request that does not wait may take a connection from those who publish.
+  if (waitMs <= 0) return await send<T>(request, signal);
+  const held = { ...request, path: `${request.path}&wait_ms=${waitMs}`, waitMs, silenceMs: POLL_SILENCE_MS };
+  let headers = leftMs > waitMs ? { prefer: `${KEEP_WAITING}=${leftMs}` } : undefined;
+  const attempt: Attempt<object> = async (cancellation) => {
+    const outcome = await nodes.attempt<object>({ ...held, headers }, cancellation);
+    // A gateway may hold heartbeats back.
+    headers = undefined;
+    // After heartbeats, the time for repeats begins anew.
+    return "problem" in outcome && cancellation.hasHeartbeats ? { value: {} } : outcome;
+  };
+  const answer = await repeat(nodes, attempt, { signal, isCallers: true });
+  return request.expects in answer ? (answer as T) : undefined;
 }
 
 /** Repeats `attempt` until it has a value. Throws `AqueductError` for a certain refusal, and else `OutcomeUnknown`. */
@@ -97,7 +117,7 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, patience: Pat
   }
 }
 
-/** Makes one attempt, and cancels it after a time or at the abort. */
+/** Makes one attempt, and cancels it at the abort, or after a time unless it has heartbeats. */
 export async function within<T>(
   ms: number,
   attempt: Attempt<T>,
@@ -112,7 +132,9 @@ export async function within<T>(
       cancellation.cancel(isCallers && signal?.aborted);
     };
   });
-  const endTimer = after(ms, cancel);
+  const endTimer = after(ms, () => {
+    if (!cancellation.hasHeartbeats) cancel();
+  });
   const endListening = onAbort(signal, cancel);
   try {
     return await outcome;

@@ -24,6 +24,8 @@ export interface Answer {
   text: string;
   /** Whether it is the answer to an earlier request with the same id. */
   repeated?: boolean;
+  /** Whether it has begun with a heartbeat. Then it may be `null`. */
+  hasHeartbeats?: boolean;
   /** The unread body, in place of `text`, if a stream was asked for and has begun. */
   stream?: http.IncomingMessage;
   /** The longest time without progress. */
@@ -42,6 +44,8 @@ export interface Broken {
 /** The limit on an answer, and on one message of a stream. */
 export const ANSWER_BYTES_MAX = 256 << 20;
 export const EVENT_STREAM = "text/event-stream";
+/** The preference for a long wait with heartbeats. */
+export const KEEP_WAITING = "keep-waiting";
 /** A long body is written in parts, each of which shows progress. */
 const PART_BYTES = 64 * 1024;
 const SILENT = { code: "SILENT", message: "no answer in time" };
@@ -104,6 +108,8 @@ export function exchange(
       ) {
         return finish({ status, text: "", stream: response, silenceMs: silence.longestMs });
       }
+      const hasHeartbeats = String(response.headers["preference-applied"]).startsWith(KEEP_WAITING);
+      cancellation.hasHeartbeats = hasHeartbeats;
       const parts: Buffer[] = [];
       let bytes = 0;
       response.on("data", (part: Buffer) => {
@@ -118,6 +124,7 @@ export function exchange(
           status,
           text: (parts.length === 1 ? parts[0] : Buffer.concat(parts)).toString(),
           repeated: "aqueduct-repeated" in response.headers,
+          hasHeartbeats,
           silenceMs: silence.longestMs,
         });
       });

@@ -135,7 +135,7 @@ export class Nodes {
       if (answer.code === "SILENT") this.noteSilence(address, limitMs);
       if (answer.code === "CANCELLED") {
         // Under a floor above the timeout, every call would end before it has left a node that hangs.
-        const isOverdue = now() - began > waitMs + this.#usualLimitMs(silenceMs);
+        const isOverdue = !cancellation.hasHeartbeats && now() - began > waitMs + this.#usualLimitMs(silenceMs);
         const cause = cancellation.isByCaller ? "caller_deadline" : "unwanted";
         if (leavesNode(isOverdue ? "unavailable" : cause)) this.leave(address);
       }

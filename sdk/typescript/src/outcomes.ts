@@ -35,9 +35,11 @@ export function ofBroken(node: string, { code, message, wasSent }: Broken): Fail
 }
 
 /** Reads the answer from `url`. A success counts only if it has the field `expects`, since a gateway may answer in JSON too. */
-export function ofAnswer<T>(url: string, { status, text, stream, repeated }: Answer, expects?: string): Outcome<T> {
+export function ofAnswer<T>(url: string, answer: Answer, expects?: string): Outcome<T> {
+  const { status, text, stream, repeated } = answer;
   if (stream) return { value: stream as T };
   const json = parseIfJson(text);
+  if (answer.hasHeartbeats && !json) return { value: {} as T };
   const isSuccess = status >= 200 && status < 300;
   if (isSuccess && expects && json?.[expects] !== undefined)
     return { value: (repeated ? { ...json, repeated } : json) as T };

@@ -1,7 +1,7 @@
 // Asks the cluster about one job of a queue, and cancels it.
 
 import { channelPath, proxyPath } from "./addresses.js";
-import { poll, pollMs } from "./calls.js";
+import { poll } from "./calls.js";
 import { readEvent, type Listed } from "./cloud-events.js";
 import { AqueductError, JobFailed } from "./errors.js";
 import { mayLackSubject, type Handle } from "./handles.js";
@@ -83,7 +83,7 @@ export class QueueJobs {
   async result<T>(job: Handle, results: string, waitMs: number, signal?: AbortSignal): Promise<T> {
     const end = endOfWait(waitMs);
     for (;;) {
-      const answer = await this.#askForValues(job, results, pollMs(this.nodes, end), signal);
+      const answer = await this.#askForValues(job, results, end, signal);
       if (!answer) {
         const options = { waitMs, signal, channel: this.channel, proxy: QUEUE.proxy };
         return await result<T>(this.nodes, this.send, channelPath(results), job, options, end);
@@ -117,22 +117,25 @@ export class QueueJobs {
   }
 
   /** Resolves without an answer if the channel of results has to be read instead. */
-  async #askForValues(job: Handle, results: string, waitMs = 0, signal?: AbortSignal): Promise<Reported | undefined> {
+  async #askForValues(job: Handle, results: string, end = 0, signal?: AbortSignal): Promise<Reported | undefined> {
     if (mayLackSubject(job)) return undefined;
     try {
-      return await this.#ask(job, results, waitMs, signal);
+      return await this.#ask(job, results, end, signal);
     } catch (error) {
       if (!(error instanceof AqueductError && ONLY_OF_STATUS.includes(error.code))) throw error;
     }
   }
 
   /** With `results`, a caller that may not read that channel is refused. Otherwise it gets no values. */
-  #ask({ id, seq, subject }: Handle, results?: string, waitMs = 0, signal?: AbortSignal): Promise<Reported> {
+  async #ask({ id, seq, subject }: Handle, results?: string, end = 0, signal?: AbortSignal): Promise<Reported> {
     const query = new URLSearchParams({ id });
-    for (const [name, value] of Object.entries({ seq, subject, results, wait_ms: waitMs })) {
+    for (const [name, value] of Object.entries({ seq, subject, results })) {
       if (value) query.set(name, String(value));
     }
-    const request = { method: "GET", path: `${this.#path}/status?${query}`, expects: "phase", waitMs };
-    return poll<Reported>(this.nodes, this.send, request, signal);
+    const request = { method: "GET", path: `${this.#path}/status?${query}`, expects: "phase" };
+    for (;;) {
+      const answer = await poll<Reported>(this.nodes, this.send, request, end, signal);
+      if (answer) return answer;
+    }
   }
 }

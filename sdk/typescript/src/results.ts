@@ -1,8 +1,8 @@
 // Reads the results and the progress of jobs. Each is the last event of a subject, in a channel with `keep_last`.
 
-import { channelPath } from "./addresses.js";
+import { channelPath, proxyPath } from "./addresses.js";
 import { checkType, given } from "./arguments.js";
-import { POLL_MS_MAX } from "./calls.js";
+import { KEEP_WAITING_MS_MAX, poll, POLL_MS_MAX } from "./calls.js";
 import type { Listed } from "./cloud-events.js";
 import { AqueductError, JobFailed } from "./errors.js";
 import type { Event } from "./events.js";
@@ -26,6 +26,8 @@ export interface ResultOptions {
 
 /** What has become of an event at one proxy. */
 interface Fate {
+  /** The proxy's name. */
+  name?: string;
   state: string;
   cause: string;
   reason: string;
@@ -37,7 +39,10 @@ interface Fate {
 export type Explained = { seq: number; proxies: Fate[] };
 
 const FAILED_STATES = ["dead_lettered", "expired", "discarded", "skipped"];
-/** After each request, a caller asks whether the job has failed without a worker's word. The first one is short. */
+const PENDING_STATES = ["waiting", "in_flight"];
+/** The phases at which a wait on a job's status ends. */
+const LAST_PHASES = ["succeeded", "failed", "cancelled", "unknown"];
+/** A caller waits so long for a result before it asks whether the job has failed without a worker's word. */
 const FIRST_WAIT_MS = 1_000;
 /** The caller of a queue asks sooner for the first time, because the job may have ended long ago. */
 const FIRST_QUEUE_WAIT_MS = 100;
@@ -51,10 +56,19 @@ export function explainRequest(channel: string, event: { seq: string } | { id: s
   };
 }
 
+function isIn(states: string[], fate: Fate): boolean {
+  return states.includes(fate.replay_state ?? fate.state);
+}
+
+/** The proxy at which a job is pending, if there is just one. */
+function onlyPending(fates: Fate[]): string | undefined {
+  const pending = fates.filter((fate) => isIn(PENDING_STATES, fate));
+  return pending.length === 1 && PENDING_STATES.includes(pending[0].state) ? pending[0].name : undefined;
+}
+
 /** Why a job has failed, if it has, and no proxy may still run it. */
 export function failureOf(fates: Fate[]): string | undefined {
-  const isIn = (states: string[], fate: Fate) => states.includes(fate.replay_state ?? fate.state);
-  if (fates.some((fate) => isIn(["waiting", "in_flight"], fate) || fate.cause === "changed")) return undefined;
+  if (fates.some((fate) => isIn(PENDING_STATES, fate) || fate.cause === "changed")) return undefined;
   const failed = fates.find((fate) => isIn(FAILED_STATES, fate));
   return failed?.dead_letter?.reason ?? failed?.reason;
 }
@@ -87,9 +101,9 @@ export function endOfWait(waitMs: number): number {
 }
 
 /** The answer or the refusal: the caller may lack the right to read the job, and the channel may retain it no more. */
-async function ask<A>(send: Send, request: Request, signal?: AbortSignal): Promise<A | AqueductError> {
+async function orRefusal<A>(answer: Promise<A>): Promise<A | AqueductError> {
   try {
-    return await send<A>(request, signal);
+    return await answer;
   } catch (error) {
     if (error instanceof AqueductError && [400, 403, 404, 410].includes(error.status ?? 0)) return error;
     throw error;
@@ -100,10 +114,8 @@ async function ask<A>(send: Send, request: Request, signal?: AbortSignal): Promi
 export async function runningId(send: Send, job: Handle, channel?: string, signal?: AbortSignal): Promise<string> {
   const { id, seq, isDuplicate } = job;
   if (!isDuplicate || !channel) return id;
-  const answer = await ask<Listed>(
-    send,
-    { method: "GET", path: `${channelPath(channel)}/events/${seq}`, expects: "event" },
-    signal,
+  const answer = await orRefusal(
+    send<Listed>({ method: "GET", path: `${channelPath(channel)}/events/${seq}`, expects: "event" }, signal),
   );
   return answer instanceof AqueductError ? id : answer.event.id;
 }
@@ -142,6 +154,8 @@ export async function result<T>(
   let refusal: AqueductError | undefined;
   /** The sequence of the last event that was not the job's result. */
   let after = 0;
+  // With a named proxy, an explanation leaves out the others, which may store the result.
+  let trustsStatus = !proxy;
 
   async function stored(waitMs: number): Promise<Event | undefined> {
     const event = await last(nodes, send, path, id, { waitMs, after, signal });
@@ -152,15 +166,29 @@ export async function result<T>(
   async function explain(): Promise<Fate[]> {
     if (!channel || refusal?.status === 403) return [];
     const request = explainRequest(channel, explainedSeq ? { seq: String(explainedSeq) } : { id }, proxy);
-    const answer = await ask<Explained>(send, request, signal);
+    const answer = await orRefusal(send<Explained>(request, signal));
     refusal = answer instanceof AqueductError ? answer : undefined;
     if (answer instanceof AqueductError) return [];
     explainedSeq = answer.seq;
     return answer.proxies;
   }
 
+  /** Waits on the job's status, which shows any kind of end. Resolves with whether it could. */
+  async function awaitEnd(pendingAt?: string): Promise<boolean> {
+    if (!channel || !pendingAt || !trustsStatus) return false;
+    const query = new URLSearchParams({ id, seq: String(explainedSeq) });
+    const request = { method: "GET", path: `${proxyPath(channel, pendingAt)}/jobs/status?${query}`, expects: "phase" };
+    const until = Math.min(end, now() + KEEP_WAITING_MS_MAX);
+    while (trustsStatus && now() < until) {
+      const answer = await orRefusal(poll<{ phase: string }>(nodes, send, request, until, signal));
+      // If the explanation disagrees, another such wait would end at once.
+      if (answer instanceof AqueductError || LAST_PHASES.includes(answer?.phase ?? "")) trustsStatus = false;
+    }
+    return true;
+  }
+
   let explainMs = isOfQueue ? FIRST_QUEUE_WAIT_MS : FIRST_WAIT_MS;
-  do {
+  for (;;) {
     let event = await stored(Math.min(end - now(), explainMs));
     const fates = event ? [] : await explain();
     const reason = failureOf(fates);
@@ -171,8 +199,10 @@ export async function result<T>(
     if (event) return event.data as T;
     if (reason !== undefined) throw new JobFailed(id, reason);
     if (isDone) throw noResult(id);
-    explainMs = POLL_MS_MAX;
-  } while (now() < end);
+    if (now() >= end) break;
+    if (await awaitEnd(onlyPending(fates))) explainMs = 0;
+    else explainMs = channel && refusal?.status !== 403 ? POLL_MS_MAX : KEEP_WAITING_MS_MAX;
+  }
   const unknown = refusal ? `, and whether it has failed is unknown: ${refusal.message}` : "";
   throw timedOut(id, waitMs, unknown);
 }

@@ -7,6 +7,8 @@ export class Cancellation {
   isCancelled = false;
   /** Whether the program's own signal has cancelled it. */
   isByCaller = false;
+  /** Whether the attempt's answer has begun with a heartbeat. From then on, it has no time limit but that on silence. */
+  hasHeartbeats = false;
   /** Set by whatever the attempt is waiting for. */
   onCancel?: () => void;
 

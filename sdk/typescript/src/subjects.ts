@@ -1,7 +1,7 @@
 // Reading, listing and cancelling the last event of a subject.
 
 import { checkType, given, typeList } from "./arguments.js";
-import { poll, pollMs } from "./calls.js";
+import { poll } from "./calls.js";
 import { EVENTS_MAX, readEvent, type Listed } from "./cloud-events.js";
 import { AqueductError } from "./errors.js";
 import type { Event } from "./events.js";
@@ -89,16 +89,11 @@ export async function last<T>(
   checkType("after", after, "number");
   if (Number.isNaN(totalMs)) throw new RangeError("waitMs must not be NaN");
   const end = now() + totalMs;
+  const request = { method: "GET", path: `${subjectPath(path, subject)}?after=${after}`, expects: "event" };
   do {
-    const waitMs = pollMs(nodes, end);
-    const request = {
-      method: "GET",
-      path: `${subjectPath(path, subject)}?wait_ms=${waitMs}&after=${after}`,
-      expects: "event",
-      waitMs,
-    };
     try {
-      return readEvent<T>(await poll<Listed>(nodes, send, request, signal));
+      const answer = await poll<Listed>(nodes, send, request, end, signal);
+      if (answer) return readEvent<T>(answer);
     } catch (error) {
       if (!(error instanceof AqueductError && error.code === "not_found")) throw error;
     }
