@@ -7,11 +7,11 @@ from datetime import timedelta
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
-from . import _json, _rules, _subjects
+from . import _json, _rules, _status, _subjects
 from ._errors import AqueductError, JobFailed, OutcomeUnknown, seconds
 from ._events import Accepted, NewEvent, identifier
 from ._rules import FAILURE, RESULT
-from ._session import WAIT_MAX, Request, Session, route
+from ._session import KEEP_WAITING_MAX, WAIT_MAX, Request, Session, route
 
 PROGRESS = "aqueduct.progress"
 # The attribute with the job's channel and sequence.
@@ -21,7 +21,7 @@ PENDING = ("waiting", "in_flight")
 # The causes with which an outcome is about to be known.
 UNSETTLED = ("settling", "changed")
 SETTLING_PAUSE = 0.05
-# A waiting caller asks what has become of its job after each request. The first one is short,
+# A caller waits so long for a result before it asks what has become of its job. That is short,
 # because the job may have failed long ago.
 FIRST_WAIT = 1.0
 
@@ -101,6 +101,12 @@ async def final_failure(
         await session.pause(SETTLING_PAUSE)
 
 
+def _only_pending(report: Mapping[str, Any]) -> str | None:
+    """The proxy at which the explained event is pending, if there is just one."""
+    pending = [of for of in report["proxies"] if (of.get("replay_state") or of["state"]) in PENDING]
+    return pending[0].get("name") if len(pending) == 1 and pending[0]["state"] in PENDING else None
+
+
 class Awaited:
     """Reads a job's result from its channel. A queue does so if it may not ask for a status."""
 
@@ -115,6 +121,9 @@ class Awaited:
         self._channel = channel or getattr(accepted, "_channel", None)
         self._proxy = proxy
         self._state = "give its `channel` to learn what has become of it"
+        # The only proxy that can still store a result, as far as the last explanation shows.
+        self._pending_at: str | None = None
+        self._trusts_status = True
         # What the caller has named. A search by id may find an earlier job.
         self._named = (channel_name(self._channel) if self._channel else None, accepted.seq)
 
@@ -126,7 +135,6 @@ class Awaited:
         most = FIRST_WAIT
         while True:
             pause = 0 if reason is not None else min(end - time.monotonic(), most)
-            most = WAIT_MAX
             if event := await _subjects.last(self._session, results, self._id, pause, ignored):
                 if not _rules.counts_as_result(event.type, event.attributes.get(JOB), *self._named):
                     ignored = event.seq
@@ -140,6 +148,10 @@ class Awaited:
             reason = await self._look_for_failure()
             if reason is None and time.monotonic() >= end:
                 raise TimeoutError(f"job {self._id!r} has no result in {results!r}: {self._state}")
+            if reason is None and await self._await_end(end):
+                most = 0
+            else:
+                most = WAIT_MAX if self._channel else KEEP_WAITING_MAX
 
     async def progress(self, results: str) -> Any:
         """The last value that the job's handler has given, or `None`."""
@@ -157,7 +169,25 @@ class Awaited:
             if stored := await self._ask(Request("GET", path, "event")):
                 self._id = stored["event"]["id"]
 
+    async def _await_end(self, end: float) -> bool:
+        """Waits on the job's status, which shows any kind of end. Returns whether it could."""
+        if not (self._channel and self._pending_at and self._trusts_status):
+            return False
+        job = (self._channel, self._pending_at, self._id)
+        wait = min(end - time.monotonic(), KEEP_WAITING_MAX)
+        stops = (*_status.ENDED, "unknown")
+        try:
+            found = await _status.ask(self._session, *job, seq=self._seq, wait=wait, until=stops)
+            # If the explanation disagrees, another such wait would end at once.
+            self._trusts_status = found.phase not in stops
+        except OutcomeUnknown:
+            raise
+        except AqueductError:
+            self._trusts_status = False
+        return True
+
     async def _look_for_failure(self) -> str | None:
+        self._pending_at = None
         if self._channel is None:
             return None
         event = {"seq": self._seq} if self._seq else {"id": self._id}
@@ -165,6 +195,8 @@ class Awaited:
         if report is None:
             return None
         self._seq = report["seq"]
+        if self._proxy is None:  # otherwise the report leaves the other proxies out
+            self._pending_at = _only_pending(report)
         self._state = " ".join(of["reason"] for of in report["proxies"]) or "it has no proxy"
         return _failure(report)
 

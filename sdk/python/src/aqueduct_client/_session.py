@@ -25,10 +25,13 @@ EVENT_STREAM = "text/event-stream"
 CLOSE_CHECK = 1.0
 STOP_CHECK = 0.1
 MEMORY_PAUSE = 0.01
-# A node holds one request for a job or a subject for so long, and may then be silent for so long.
-# One that hangs is noticed only after both, and each request costs the cluster a read.
+# A wait for a job or a subject gets an answer or a heartbeat after so long. Then the node may be
+# silent for so long. One that hangs is noticed only after both.
 WAIT_MAX = 4.0
 WAIT_SILENCE = 2.0
+# With this preference, a node sends heartbeats and holds a request for up to so long.
+KEEP_WAITING = "keep-waiting"
+KEEP_WAITING_MAX = 60.0
 # After so many answers of other nodes, the node of a `Pin` counts as gone.
 MISSES_MAX = 64
 
@@ -64,6 +67,10 @@ def _quote(name: str) -> str:
 def _is_stream(response: Response) -> bool:
     media = response.headers.get("content-type", "").partition(";")[0]
     return response.status == 200 and media == EVENT_STREAM
+
+
+def _has_heartbeats(response: Response) -> bool:
+    return response.headers.get("preference-applied", "").startswith(KEEP_WAITING)
 
 
 class Unwanted(Exception):
@@ -111,6 +118,8 @@ class Request:
     """Ends the request, unless its answer has begun."""
     was_unanswered: bool = False
     """Is set when an attempt was sent, and has neither succeeded nor been refused."""
+    has_heartbeats: bool = False
+    """Is set when its answer has begun with a heartbeat."""
 
 
 class Session:
@@ -127,14 +136,30 @@ class Session:
         return await self.repeat(partial(self.attempt, request), request.is_unwanted)
 
     async def call_waiting(self, target: str, expect: str, end: float) -> Any:
-        """One request of a wait that lasts until `end`. `target` must have a query."""
-        wait = max(min(end - time.monotonic(), WAIT_MAX, self.nodes.timeout / 4), 0)
+        """One request of a wait that lasts until `end`. `target` must have a query.
+
+        Returns `None` if only heartbeats came, so that the caller asks again.
+        """
+        left = min(end - time.monotonic(), KEEP_WAITING_MAX)
+        wait = max(min(left, WAIT_MAX, self.nodes.timeout / 4), 0)
         request = Request("GET", f"{target}&wait_ms={math.ceil(1000 * wait)}", expect, wait=wait)
         if wait:
             request.attempt_timeout = WAIT_SILENCE
             # Callers that wait must not take the connections of those that publish their results.
             request.is_urgent = True
-        return await self.call(request)
+        if left > wait:
+            request.headers += f"Prefer: {KEEP_WAITING}={math.ceil(1000 * left)}\r\n"
+
+        async def attempt(deadline: float) -> Any:
+            try:
+                return await self.attempt(request, deadline)
+            except Failure:
+                if request.has_heartbeats:  # the time for repeats begins anew
+                    return None
+                request.headers = JSON  # a gateway may hold heartbeats back
+                raise
+
+        return await self.repeat(attempt)
 
     async def repeat(
         self,
@@ -248,7 +273,9 @@ class Session:
                     return node, exchange
                 if response.is_complete:
                     break
-                await exchange.read(silence_max, deadline)
+                request.has_heartbeats = _has_heartbeats(response)
+                pause = request.wait if request.has_heartbeats else 0
+                await exchange.read(pause + silence_max, deadline)
         except BaseException as error:
             socket.close()
             request.was_unanswered = True
@@ -267,6 +294,9 @@ class Session:
             answer = _json.loads(response.body.decode())
         except ValueError:
             answer = None
+        if answer is None and _has_heartbeats(response):
+            self.nodes.answered(silence)
+            return None
         if response.status < 300 and isinstance(answer, dict) and request.expect in answer:
             self.nodes.answered(silence)
             for warning in answer.get("warnings", ()):

@@ -1,6 +1,7 @@
 """Asks the cluster what state a job is in."""
 
 import time
+from collections.abc import Container
 from datetime import datetime
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
@@ -34,8 +35,9 @@ async def ask(
     subject: str | None = None,
     results: str | None = None,
     wait: float = 0.0,
+    until: Container[str] = ENDED,
 ) -> Status:
-    """The status at the job's end, or after `wait` seconds.
+    """The status once its phase is in `until`, or after `wait` seconds.
 
     With `results`, the request is refused unless the caller may read that channel.
     """
@@ -45,7 +47,7 @@ async def ask(
     end = time.monotonic() + wait
     while True:
         answer = await session.call_waiting(f"{path}?{query}", "phase", end)
-        if answer["phase"] in ENDED or time.monotonic() >= end:
+        if answer and (answer["phase"] in until or time.monotonic() >= end):
             return _read(answer)
 
 

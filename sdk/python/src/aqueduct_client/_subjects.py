@@ -57,7 +57,8 @@ async def last(
     end = time.monotonic() + (0 if wait is None else seconds(wait))
     while True:
         try:
-            return read_event(await session.call_waiting(target, "event", end))
+            if answer := await session.call_waiting(target, "event", end):
+                return read_event(answer)
         except AqueductError as error:
             if error.code != "not_found":
                 raise

@@ -12,7 +12,7 @@ from .._publisher import ONE
 from .._results import JOB
 from .._rules import RESULT, counts_as_result
 from .._runtime import complete
-from .._session import WAIT_MAX, Request, route
+from .._session import Request, route
 from ._options import PROXY, Options
 from ._record import NotStored, Record, subject
 
@@ -86,9 +86,9 @@ class Results:
             return None
         record = Record.of_event(stored)
         status = self._ask(record, self._channel, 0)
-        # The cluster would go on waiting for a task that has become unknown.
-        while status and status.phase not in IS_ACKED and (left := end - time.monotonic()) > 0:
-            status = self._ask(record, self._channel, min(left, WAIT_MAX))
+        # The cluster would wait for a task that has become unknown.
+        if status and status.phase not in IS_ACKED and (left := end - time.monotonic()) > 0:
+            status = self._ask(record, self._channel, left)
         if status is None:
             return self._look_up_in_results(record, end)
         has_ended = status.phase in IS_ACKED
@@ -109,8 +109,11 @@ class Results:
         """The cluster's answer. `None` without the queue or a right on it."""
         job = (self._options.channel(record.queue), PROXY, record.id)
         session = self._client._session()
+        asked = _status.ask(
+            session, *job, seq=record.seq, results=results, wait=wait, until=IS_ACKED
+        )
         try:
-            return complete(_status.ask(session, *job, seq=record.seq, results=results, wait=wait))
+            return complete(asked)
         except AqueductError as error:
             if error.code not in ("not_allowed", "unknown_channel", "unknown_proxy"):
                 raise
