@@ -187,7 +187,7 @@ func (c *Client) read(n *node, r request, x *exchange) *Error {
 	defer x.close()
 	status := x.StatusCode
 	changes := r.method != "GET"
-	body, err := io.ReadAll(io.LimitReader(x, answerBytesMax))
+	body, err := readAll(x, x.ContentLength)
 	if err != nil {
 		return &Error{Code: "unreachable", Message: fmt.Sprintf("%s: %v", n.url, err), isUnknown: changes}
 	}
@@ -220,6 +220,13 @@ func (c *Client) read(n *node, r request, x *exchange) *Error {
 		e.Hint = "a gateway limits the size of requests"
 	}
 	return e
+}
+
+// readAll reads an answer into one buffer if its length is known. One that grows would copy it several times.
+func readAll(answer io.Reader, length int64) ([]byte, error) {
+	body := bytes.NewBuffer(make([]byte, 0, min(max(length, 0), requestBytesMax)+bytes.MinRead))
+	_, err := body.ReadFrom(io.LimitReader(answer, answerBytesMax))
+	return body.Bytes(), err
 }
 
 // atNode makes an attempt at the current node.

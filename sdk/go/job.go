@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 )
@@ -148,8 +149,10 @@ func (d *Delivery) Progress(value any) {
 func (h Handler[T]) run(ctx context.Context, d *Delivery) error {
 	d.output()
 	job := &Job[T]{Delivery: *d}
-	if err := d.Decode(&job.Data); err != nil {
-		return err
+	if !h.isByType() { // Its route decodes the data.
+		if err := d.Decode(&job.Data); err != nil {
+			return err
+		}
 	}
 	return h(ctx, job)
 }
@@ -171,17 +174,26 @@ var errUnknownType = errors.New("this worker has no handler for the type")
 // A queue first snoozes such a job for ten minutes, because a newer worker may know it.
 // ByType panics if a type has two routes.
 func ByType(routes ...Route) Handler[any] {
-	byType := map[string]Route{}
+	byType := router{}
 	for _, route := range routes {
 		if _, isTaken := byType[route.eventType]; isTaken {
 			panic(fmt.Sprintf("aqueduct: the type %q has two routes", route.eventType))
 		}
 		byType[route.eventType] = route
 	}
-	return func(ctx context.Context, job *Job[any]) error {
-		if route, ok := byType[job.Type]; ok {
-			return route.run(ctx, &job.Delivery)
-		}
-		return fmt.Errorf("%w %q", errUnknownType, job.Type)
+	return byType.handle
+}
+
+type router map[string]Route
+
+func (r router) handle(ctx context.Context, job *Job[any]) error {
+	if route, ok := r[job.Type]; ok {
+		return route.run(ctx, &job.Delivery)
 	}
+	return fmt.Errorf("%w %q", errUnknownType, job.Type)
+}
+
+// isByType compares the addresses of code, which the values of one method share.
+func (h Handler[T]) isByType() bool {
+	return reflect.ValueOf(h).Pointer() == reflect.ValueOf(router(nil).handle).Pointer()
 }

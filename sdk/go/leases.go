@@ -29,6 +29,7 @@ func (w *worker) forget(t *task) {
 	w.locked(func() {
 		delete(w.leases, t)
 		delete(w.started, t)
+		delete(w.suspects, t)
 	})
 	notify(w.changed)
 }

@@ -76,14 +76,15 @@ type worker struct {
 	jobs          sync.WaitGroup // The jobs that are not yet settled.
 	warnOnce      sync.Once
 
-	mu      sync.Mutex
-	leases  map[*task]struct{}
-	started map[*task]struct{}
-	busy    int // The places that are taken.
-	overdue int // The handlers that still run, and are no longer awaited.
-	carries bool
-	acks    []*task // While carries is set, they wait here for the next pull.
-	fault   error
+	mu       sync.Mutex
+	leases   map[*task]struct{}
+	started  map[*task]struct{}
+	suspects map[*task]struct{} // Those among the started jobs.
+	busy     int                // The places that are taken.
+	overdue  int                // The handlers that still run, and are no longer awaited.
+	carries  bool
+	acks     []*task // While carries is set, they wait here for the next pull.
+	fault    error
 }
 
 // task is an event that is leased to the worker.
@@ -135,6 +136,7 @@ func (w *worker) run(ctx context.Context, o WorkOptions) error {
 	w.leaseChanged = make(chan struct{}, 1)
 	w.leases = map[*task]struct{}{}
 	w.started = map[*task]struct{}{}
+	w.suspects = map[*task]struct{}{}
 	w.settlements = batcher[string, struct{}]{senders: 2, send: w.sendSettlement}
 	w.steps = batcher[*step, struct{}]{senders: 1, send: w.sendSteps}
 	w.stopping, w.stop = context.WithCancelCause(ctx)
@@ -250,7 +252,7 @@ func (w *worker) pullUntilStopped() {
 		if suspect != nil && !givenBack[suspect.Seq].IsZero() {
 			away = time.Since(givenBack[suspect.Seq])
 		}
-		free, jobs := w.state()
+		free, jobs := w.state(suspect != nil)
 		step, mayPull := turn(jobs, suspect != nil, away)
 		switch {
 		case step == "give_back":
@@ -297,17 +299,22 @@ func (w *worker) pullUntilStopped() {
 }
 
 // state returns how many events the worker can start. It does not await the last acks, so that a pull can carry them.
-func (w *worker) state() (free int, jobs []running) {
+// It also lists the jobs on which the turn depends, which are only the running suspects unless another waits.
+func (w *worker) state(suspectWaits bool) (free int, jobs []running) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	listed := w.suspects
+	if suspectWaits {
+		listed = w.started
+	}
 	now := time.Now()
-	for t := range w.started {
+	for t := range listed {
 		jobs = append(jobs, running{now.Sub(t.since), t.Suspect})
 	}
 	if w.overdue >= overdueMax {
 		return 0, jobs
 	}
-	return min(w.options.Concurrency-w.busy, 2*w.options.Concurrency-len(jobs), eventsMax), jobs
+	return min(w.options.Concurrency-w.busy, 2*w.options.Concurrency-len(w.started), eventsMax), jobs
 }
 
 // carry says whether a pull is about to follow. If not, the acks that wait for one go by themselves.
@@ -446,6 +453,9 @@ func (w *worker) start(tasks []*task) {
 			t.since = now
 			t.results = w.results
 			w.started[t] = struct{}{}
+			if t.Suspect {
+				w.suspects[t] = struct{}{}
+			}
 		}
 	})
 	w.handlers.Add(len(tasks))
