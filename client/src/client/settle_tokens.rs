@@ -12,8 +12,7 @@ use super::{Client, DeliveryToken, LeaseTerms};
 use crate::types::{Code, Lease, ProxyId, Rejection, Seq, SeqRanges, Tenure, limits};
 use crate::wire::{LeaseRule, Nack};
 
-/// Verdicts with a message of their own that wait at a time. The client's work per message grows with
-/// their number.
+/// Verdicts with a message of their own that one call has under way at a time.
 const SINGLES_MAX: usize = 256;
 /// Makes a settlement one by token, where it does not matter which delivery it names.
 const ANY_LEASE: Option<Lease> = Some(Lease { tenure: Tenure(0), delivery: 0 });

@@ -423,9 +423,8 @@ impl Conversation {
         {
             owner.confirmed(answer, now, pause);
             self.news.insert(*key);
-        } else if let Some((key, owner)) = self.tokens.iter_mut().find(|(_, s)| s.owns(batch)) {
-            owner.confirmed(answer, now, pause);
-            self.news.insert(*key);
+        } else {
+            self.news.extend(self.tokens.confirmed(answer, now, pause));
         }
         self.leave_if_unavailable(code);
         Ok(())

@@ -59,6 +59,7 @@ use crate::types::{
 use crate::wire::{Claim, ClientMessage, Nack, Welcome};
 use lanes::Lanes;
 use link::Link;
+use settling::ByToken;
 use spare_lanes::SpareLanes;
 use transactions::Transactions;
 
@@ -99,7 +100,7 @@ pub struct Conversation {
     consumers: BTreeMap<Key, Consumer>,
     /// The cluster of the latest connection.
     cluster: Option<ClusterId>,
-    tokens: BTreeMap<Key, Settling>,
+    tokens: ByToken,
     transactions: Transactions,
     asked: BTreeMap<u32, RequestPurpose>,
     /// Messages ready to send.
@@ -149,7 +150,7 @@ impl Conversation {
             lanes_left: BTreeSet::new(),
             consumers: BTreeMap::new(),
             cluster: None,
-            tokens: BTreeMap::new(),
+            tokens: ByToken::default(),
             transactions: Transactions::default(),
             asked: BTreeMap::new(),
             ready: VecDeque::new(),
@@ -343,12 +344,12 @@ impl Conversation {
 
     /// The state of a settlement by token.
     pub fn settled_elsewhere(&mut self, key: Key) -> Option<&Settling> {
-        self.tokens.get(&key)
+        self.tokens.get(key)
     }
 
     /// Removes a settlement by token.
     pub fn leave_settlement(&mut self, key: Key) {
-        self.tokens.remove(&key);
+        self.tokens.remove(key);
     }
 
     /// What to do about the connection.
@@ -397,7 +398,7 @@ impl Conversation {
                 consumer.fail(rejection.clone());
             }
         }
-        self.tokens.values_mut().for_each(|settling| settling.give_up(&rejection));
+        self.tokens.give_up(&rejection);
         self.transactions.fail_all(&rejection);
         self.news.extend(self.consumers.keys().chain(self.tokens.keys()));
     }
@@ -438,7 +439,7 @@ impl Conversation {
             self.consumers.get_mut(key).into_iter().for_each(Consumer::detach_lost);
         }
         self.consumers.values_mut().for_each(Consumer::disconnected);
-        self.tokens.values_mut().for_each(Settling::disconnected);
+        self.tokens.disconnected();
         self.transactions.disconnected();
         self.news.extend(self.lanes.all().keys().chain(self.consumers.keys()));
         self.news.append(&mut self.leaving);
@@ -576,7 +577,7 @@ impl Conversation {
         let lanes = self.lanes.wake_at().into_iter();
         let up = self.link.welcome().is_some();
         let consumers = self.consumers.values().filter_map(Consumer::wake_at);
-        let tokens = self.tokens.values().filter_map(Settling::wake_at);
+        let tokens = self.tokens.wake_at();
         let asks = self.lanes_to_ask.values().copied();
         let talk = consumers.chain(tokens).chain(asks).filter(|_| up);
         let givings_up = self.openings.values().copied().chain(self.connect_by);
@@ -591,7 +592,7 @@ impl Conversation {
         !self.asked.values().all(|asked| matches!(asked, Pull(_) | AbandonedPull | Serve(_)))
             || self.lanes.active.values().any(|lane| lane.awaits())
             || self.consumers.values().any(Consumer::awaits)
-            || self.tokens.values().any(Settling::awaits)
+            || self.tokens.awaits()
             || self.transactions.awaits()
     }
 
@@ -599,7 +600,7 @@ impl Conversation {
     pub fn is_idle(&self) -> bool {
         self.lanes.active.values().all(|lane| lane.unanswered() == 0)
             && self.consumers.values().all(|consumer| consumer.settling.is_idle())
-            && self.tokens.values().all(Settling::is_idle)
+            && self.tokens.is_idle()
     }
 
     /// Takes the keys whose handles must be woken.

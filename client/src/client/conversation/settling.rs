@@ -3,6 +3,7 @@
 //! Verdicts accumulate until the next frame is sent. They then form a numbered batch, which is
 //! resent on each new connection until the server confirms it.
 
+mod by_token;
 mod held;
 mod tokens;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use aqueduct_types::unstable::shorten;
 
+pub(super) use self::by_token::ByToken;
 use self::held::HeldDeliveries;
 use crate::types::{Lease, Outcome, ProxyId, Rejection, Seq, SeqRange, SeqRanges, limits};
 use crate::wire::{Claim, Delivery, LeaseRule, Nack, Settle, SettleConfirmed, Terminate};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::client::conversation::{Conversation, RequestPurpose};
+use crate::client::conversation::{Conversation, RequestPurpose, Settling};
 use crate::types::{ProxyId, limits};
 use crate::wire::all::features::CONSUMER_ENDS;
 use crate::wire::{ClientMessage, Nack, Payload, PullNamed, SettleAndPull, SettleReported};
@@ -37,9 +37,7 @@ impl Conversation {
     /// The next batch of verdicts, for this proxy or for any. It counts as sent.
     fn next_settlement(&mut self, proxy: Option<ProxyId>, now: Duration) -> Option<SettleReported> {
         let knows_ends = self.welcome().is_some_and(|welcome| CONSUMER_ENDS.is_in(welcome.version));
-        let consumers = self.consumers.iter_mut().map(|(key, c)| (*key, &mut c.settling));
-        let mut all = consumers.chain(self.tokens.iter_mut().map(|(key, s)| (*key, s)));
-        all.find_map(|(key, settling)| {
+        let mut say = |key, settling: &mut Settling| {
             if proxy.is_some() && settling.proxy() != proxy {
                 return None;
             }
@@ -61,7 +59,9 @@ impl Conversation {
                 worker: settling.worker.clone(),
                 rule: settling.rule,
             })
-        })
+        };
+        let of_consumer = self.consumers.iter_mut().find_map(|(key, c)| say(*key, &mut c.settling));
+        of_consumer.or_else(|| self.tokens.say(say))
     }
 
     /// The due pulls that go in one message with the verdicts for `proxy`. They count as sent.

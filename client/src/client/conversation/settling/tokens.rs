@@ -50,12 +50,12 @@ impl Conversation {
         details: Details<'_>,
     ) -> Key {
         let key = self.settle_elsewhere(token, verdict);
-        self.tokens.entry(key).and_modify(|settling| {
+        if let Some(settling) = self.tokens.get_mut(key) {
             settling.length_ms = details.length_ms;
             settling.rule = details.rule;
             settling.worker = details.worker.map(str::to_owned);
             settling.add_reason(token.seq, details.reason);
-        });
+        }
         key
     }
 }
