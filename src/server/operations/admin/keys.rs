@@ -12,7 +12,8 @@ use crate::wire::admin::{KeyIndexBuild, KeyPage, KeyQuery};
 
 /// A page ends with the step that brings it to one of these.
 const PAGE_EVENTS_MAX: u64 = 4096;
-const PAGE_BYTES_TARGET: usize = 3 << 20;
+/// An answer over HTTP keeps no more than this.
+const PAGE_BYTES_TARGET: usize = 1 << 20;
 const PAGE_TIME_TARGET: Duration = Duration::from_secs(1);
 /// The most builds that a node reports.
 const BUILDS_MAX: usize = 20;
