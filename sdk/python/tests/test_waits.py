@@ -81,6 +81,23 @@ def test_a_wait_does_without_heartbeats_that_a_gateway_holds_back() -> None:
     assert preferences == ["keep-waiting=60000", ""]
 
 
+def test_a_wait_on_the_status_ends_with_a_result_that_another_has_stored(
+    cluster: Cluster, client: Client, channel: str
+) -> None:
+    name = f"{channel}q"
+    job = client.queue(name, keep_results="1d").enqueue(7)
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as waiter:
+
+        def store_at_status(_: bytes) -> None:
+            if "/jobs/status" in gateway.requests[-1][0]:
+                client.publish(f"{name}.results", 8, type="aqueduct.result", subject=job.id)
+
+        gateway.own_status = store_at_status
+        began = time.monotonic()
+        assert waiter.result(f"{name}.results", job, channel=name, wait=60) == 8
+        assert time.monotonic() - began < 30
+
+
 def test_a_wait_for_a_result_learns_of_a_cancellation_from_the_status(
     cluster: Cluster, client: Client, channel: str
 ) -> None:

@@ -57,13 +57,15 @@ export async function poll<T>(
   request: Request & { expects: string },
   end: number,
   signal?: AbortSignal,
+  preference?: string,
 ): Promise<T | undefined> {
   const leftMs = Math.ceil(Math.min(end - now(), KEEP_WAITING_MS_MAX));
   const waitMs = Math.ceil(Math.min(leftMs, POLL_MS_MAX, nodes.timeoutMs / 4));
   // Only a request that does not wait may take a connection from those who publish.
   if (waitMs <= 0) return await send<T>(request, signal);
   const held = { ...request, path: `${request.path}&wait_ms=${waitMs}`, waitMs, silenceMs: POLL_SILENCE_MS };
-  let headers = leftMs > waitMs ? { prefer: `${KEEP_WAITING}=${leftMs}` } : undefined;
+  const prefer = [leftMs > waitMs && `${KEEP_WAITING}=${leftMs}`, preference].filter(Boolean).join(", ");
+  let headers = prefer ? { prefer } : undefined;
   const attempt: Attempt<object> = async (cancellation) => {
     const outcome = await nodes.attempt<object>({ ...held, headers }, cancellation);
     // A gateway may hold heartbeats back.

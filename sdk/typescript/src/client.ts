@@ -275,7 +275,7 @@ export class Client {
    * Throws `JobFailed` if the job has failed for good, and an error with the name `TimeoutError` if it has no result in time.
    */
   async result<T = unknown>(results: string, job: Accepted | string, options: ResultOptions = {}): Promise<T> {
-    return await result<T>(this.#nodes, this.#send, channelPath(results), handleOf(job), options);
+    return await result<T>(this.#nodes, this.#send, results, handleOf(job), options);
   }
 
   /** Reads a channel without consuming it. It connects at the first iteration, resumes by itself, and yields a `Gap` for what it missed. */

@@ -86,7 +86,7 @@ export class QueueJobs {
       const answer = await this.#askForValues(job, results, end, signal);
       if (!answer) {
         const options = { waitMs, signal, channel: this.channel, proxy: QUEUE.proxy };
-        return await result<T>(this.nodes, this.send, channelPath(results), job, options, end);
+        return await result<T>(this.nodes, this.send, results, job, options, end);
       }
       const { phase, reason } = answer;
       const id = answer.id ?? job.id;

@@ -140,11 +140,12 @@ export async function progress<T>(
 export async function result<T>(
   nodes: Nodes,
   send: Send,
-  path: string,
+  results: string,
   job: Handle,
   options?: ResultOptions,
   queueEnd?: number,
 ): Promise<T> {
+  const path = channelPath(results);
   const { seq } = job;
   const { waitMs = 0, channel = job.channel, proxy, signal } = given(options, ["waitMs", "channel", "proxy", "signal"]);
   const isOfQueue = queueEnd !== undefined;
@@ -173,17 +174,14 @@ export async function result<T>(
     return answer.proxies;
   }
 
-  /** Waits on the job's status, which shows any kind of end. Resolves with whether it could. */
+  /** Waits for any kind of end of the job, or for a result. Resolves with whether it could. */
   async function awaitEnd(pendingAt?: string): Promise<boolean> {
     if (!channel || !pendingAt || !trustsStatus) return false;
-    const query = new URLSearchParams({ id, seq: String(explainedSeq) });
+    const query = new URLSearchParams({ id, seq: String(explainedSeq), results });
     const request = { method: "GET", path: `${proxyPath(channel, pendingAt)}/jobs/status?${query}`, expects: "phase" };
-    const until = Math.min(end, now() + KEEP_WAITING_MS_MAX);
-    while (trustsStatus && now() < until) {
-      const answer = await orRefusal(poll<{ phase: string }>(nodes, send, request, until, signal));
-      // If the explanation disagrees, another such wait would end at once.
-      if (answer instanceof AqueductError || LAST_PHASES.includes(answer?.phase ?? "")) trustsStatus = false;
-    }
+    const answer = await orRefusal(poll<{ phase: string }>(nodes, send, request, end, signal, `until-result=${after}`));
+    // If the explanation disagrees, another such wait would end at once.
+    if (answer instanceof AqueductError || LAST_PHASES.includes(answer?.phase ?? "")) trustsStatus = false;
     return true;
   }
 

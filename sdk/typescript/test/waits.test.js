@@ -71,6 +71,20 @@ test("a wait asks the same node again after null, or after an answer without hea
   assert.deepEqual(answers, []);
 });
 
+test("a wait on the status ends with a result that another has stored", async (context) => {
+  const { client, channel } = await setUp();
+  const name = `${channel}q`;
+  const job = await client.queue(name, { keepResults: "1d" }).enqueue(7);
+  const [leader] = (await order("urls")).split(",");
+  const gateway = await serve(context, async (request, response) => {
+    forward(leader, request, response);
+    if (!request.url.includes("/jobs/status")) return;
+    await client.publish(`${name}.results`, 8, { type: "aqueduct.result", subject: job.id });
+  });
+  const options = { waitMs: 60_000, channel: name, signal: AbortSignal.timeout(30_000) };
+  assert.equal(await new Client([gateway.url], access).result(`${name}.results`, job, options), 8);
+});
+
 test("a wait for a result learns of a cancellation from the job's status", async (context) => {
   const { client, channel } = await setUp();
   const name = `${channel}q`;

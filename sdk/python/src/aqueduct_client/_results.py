@@ -11,7 +11,7 @@ from . import _json, _rules, _status, _subjects
 from ._errors import AqueductError, JobFailed, OutcomeUnknown, seconds
 from ._events import Accepted, NewEvent, identifier
 from ._rules import FAILURE, RESULT
-from ._session import KEEP_WAITING_MAX, WAIT_MAX, Request, Session, route
+from ._session import KEEP_WAITING_MAX, WAIT_MAX, Request, Session, proxy_route, route
 
 PROGRESS = "aqueduct.progress"
 # The attribute with the job's channel and sequence.
@@ -148,7 +148,7 @@ class Awaited:
             reason = await self._look_for_failure()
             if reason is None and time.monotonic() >= end:
                 raise TimeoutError(f"job {self._id!r} has no result in {results!r}: {self._state}")
-            if reason is None and await self._await_end(end):
+            if reason is None and await self._await_end(results, ignored or 0, end):
                 most = 0
             else:
                 most = WAIT_MAX if self._channel else KEEP_WAITING_MAX
@@ -169,17 +169,16 @@ class Awaited:
             if stored := await self._ask(Request("GET", path, "event")):
                 self._id = stored["event"]["id"]
 
-    async def _await_end(self, end: float) -> bool:
-        """Waits on the job's status, which shows any kind of end. Returns whether it could."""
+    async def _await_end(self, results: str, after: int, end: float) -> bool:
+        """Waits for any kind of end of the job, or for a result. Returns whether it could."""
         if not (self._channel and self._pending_at and self._trusts_status):
             return False
-        job = (self._channel, self._pending_at, self._id)
-        wait = min(end - time.monotonic(), KEEP_WAITING_MAX)
-        stops = (*_status.ENDED, "unknown")
+        query = urlencode({"id": self._id, "seq": self._seq, "results": results})
+        target = f"{proxy_route(self._channel, self._pending_at)}/jobs/status?{query}"
         try:
-            found = await _status.ask(self._session, *job, seq=self._seq, wait=wait, until=stops)
+            found = await self._session.call_waiting(target, "phase", end, f"until-result={after}")
             # If the explanation disagrees, another such wait would end at once.
-            self._trusts_status = found.phase not in stops
+            self._trusts_status = not found or found["phase"] not in (*_status.ENDED, "unknown")
         except OutcomeUnknown:
             raise
         except AqueductError:

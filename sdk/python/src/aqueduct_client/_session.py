@@ -135,9 +135,10 @@ class Session:
         """Returns the JSON answer, or the node and the `Exchange` of a stream."""
         return await self.repeat(partial(self.attempt, request), request.is_unwanted)
 
-    async def call_waiting(self, target: str, expect: str, end: float) -> Any:
+    async def call_waiting(self, target: str, expect: str, end: float, also: str = "") -> Any:
         """One request of a wait that lasts until `end`. `target` must have a query.
 
+        `also` is a further preference.
         Returns `None` if only heartbeats came, so that the caller asks again.
         """
         left = min(end - time.monotonic(), KEEP_WAITING_MAX)
@@ -147,6 +148,8 @@ class Session:
             request.attempt_timeout = WAIT_SILENCE
             # Callers that wait must not take the connections of those that publish their results.
             request.is_urgent = True
+        if also:
+            request.headers += f"Prefer: {also}\r\n"
         if left > wait:
             request.headers += f"Prefer: {KEEP_WAITING}={math.ceil(1000 * left)}\r\n"
 

@@ -175,6 +175,21 @@ async fn a_request_that_keeps_waiting_gets_heartbeats_and_then_its_answer() {
 }
 
 #[tokio::test]
+async fn a_wait_for_a_job_can_also_end_with_a_result_that_another_has_stored() {
+    let cluster = cluster(1, &[]).await;
+    create_channel(&cluster, "keep_last=true").await;
+    cluster.lines(&["pub", "c", "job"]).await;
+    let http = node(&cluster, 1);
+    run(&http, "POST /channels/c/events?subject=1 earlier -> 200").await;
+    let path = "/v1/channels/c/proxies/w/jobs/status?id=1&seq=1&results=c&wait_ms=100";
+    let waiter = http.header("prefer", "keep-waiting=60000, until-result=2");
+    let answer = waiter.open("GET", path, "").await.unwrap();
+    assert_eq!(answer.headers()["preference-applied"], "keep-waiting=60000");
+    run(&http, "POST /channels/c/events?subject=1 result -> 200").await;
+    assert_eq!(json_at_end(answer.into_body()).await["phase"], "waiting");
+}
+
+#[tokio::test]
 async fn a_request_keeps_waiting_only_for_as_long_as_it_prefers() {
     let cluster = cluster(1, &[]).await;
     create_channel(&cluster, "keep_last=true").await;

@@ -1,5 +1,7 @@
 //! A proxy's jobs: listing them, the state of one, retrying, starting or cancelling them, and giving them up.
 
+use std::time::Duration;
+
 use axum::http::HeaderMap;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -8,14 +10,19 @@ use utoipa_axum::routes;
 
 use super::{Reply, ok, warned};
 use crate::adapters::http::extract::{Json, Path, Query};
+use crate::adapters::http::prefer::preference;
 use crate::adapters::http::pull::in_range;
 use crate::adapters::http::wait::{self, Wait};
 use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
+use crate::core::machine::SubjectKey;
 use crate::core::waits::Awaited;
 use crate::support::reports::{JobStatusReport, job_status_report};
-use crate::types::{JobPage, JobQuery, JobState, Name, limits};
+use crate::types::{JobPage, JobQuery, JobState, Name, Seq, limits};
 use crate::wire::admin::{Answer, JobPhase, JobRef, JobStatus, JobsCancelled, JobsChanged};
+
+/// A wait for a result that is over from the start lasts so long, in case its client repeats it at once.
+const RESULT_PAUSE: Duration = Duration::from_millis(100);
 
 pub fn routes() -> OpenApiRouter<Api> {
     OpenApiRouter::default()
@@ -80,7 +87,8 @@ struct StatusQuery {
 #[utoipa::path(get, path = "/v1/channels/{channel}/proxies/{proxy}/jobs/status", tag = "proxies",
     params(StatusQuery, ("Prefer" = Option<String>, Header, nullable = false, example = "keep-waiting=60000",
         description = "`keep-waiting=MS`: wait for up to MS in all, and send a newline after each `wait_ms`. \
-            An answer that has begun so has the status 200, and is `null` in place of an error.")),
+            An answer that has begun so has the status 200, and is `null` in place of an error. \
+            `until-result=SEQ`: also answer when `results` has an event for the job above that sequence.")),
     responses((status = 200, description = "Its state.", body = Answer<Warned<JobStatusReport>>)))]
 async fn get_job_status(
     caller: Caller,
@@ -90,11 +98,34 @@ async fn get_job_status(
 ) -> Reply {
     let StatusQuery { id, seq, subject, results, wait_ms } = query;
     let job = job_ref(id, seq, subject);
-    wait::answer(caller, &headers, wait_ms, |caller, wait| async move {
-        let answer = await_job(&caller, (&channel, &proxy), job, results.as_ref(), wait).await?;
+    let after = preference(&headers, "until-result").and_then(|text| text.parse().ok());
+    wait::answer(caller, &headers, wait_ms, move |caller, wait| async move {
+        let results = results.as_ref();
+        let answer = tokio::select! { biased;
+            answer = await_job(&caller, (&channel, &proxy), job.clone(), results, wait) => answer?,
+            () = await_result(&caller, results.zip(after), &job.id) => {
+                caller.admin().job_status(&channel, &proxy, &job, results, Duration::ZERO).await?
+            }
+        };
         ok(&warned(job_status_report(&answer), warnings))
     })
     .await
+}
+
+/// Completes when a channel of results has an event for the job above a sequence. Without those, it never does.
+async fn await_result(caller: &Caller, results: Option<(&Name, Seq)>, id: &str) {
+    if let Some((channel, after)) = results {
+        let waits = &caller.api().options().waits;
+        let result = || Awaited::Subject { subject: SubjectKey::of(id), after };
+        let mut pause = RESULT_PAUSE;
+        while let Ok(has_waited) = waits.until(channel, result(), Duration::MAX).await {
+            if !has_waited {
+                return tokio::time::sleep(pause).await;
+            }
+            pause = Duration::ZERO;
+        }
+    }
+    std::future::pending().await
 }
 
 /// The status at the job's end, or at the end of `wait`.
