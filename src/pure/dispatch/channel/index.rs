@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::interests::Interests;
 use super::pages::KnownPages;
 use crate::dispatch::content::channel::ChannelFilters;
+use crate::dispatch::settle::discard::Search;
 use crate::dispatch::{SlotView, StateView};
 use crate::seq_set::SeqSet;
 use crate::types::{
@@ -120,6 +121,8 @@ pub(crate) struct EventIndex {
     ended: SeqRanges,
     /// Events being discarded for all proxies, kept until no proxy waits for them.
     pub discarded: SeqRanges,
+    /// The unfinished search for more of them.
+    pub discard_search: Option<Search>,
     /// Until this time nothing is discarded, because consumers may still claim what an earlier leader
     /// gave them.
     pub claims_until: Option<Timestamp>,

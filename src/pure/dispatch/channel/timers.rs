@@ -8,7 +8,7 @@ use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::pages::first_sealed;
 use crate::dispatch::proxy::queue::Queue;
-use crate::dispatch::settle::discard;
+use crate::dispatch::settle::discard::{self, Search};
 use crate::dispatch::settle::expiry::ChannelBacklog;
 use crate::dispatch::{Need, PageRead, StateView};
 use crate::types::{ChannelId, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Timestamp, limits};
@@ -396,9 +396,11 @@ impl Dispatcher {
         }
         // The timers call this again.
         if index.claims_until.is_some() || index.has_stops_due(now) {
+            self.stale.extend(index.discard_search.map(|_| channel));
             return;
         }
         let since = index.pages.discards_wait_since.take().unwrap_or(now);
+        let unfinished = index.discard_search.take();
         let Some((excess, policy)) = view.overflow(channel).filter(|(excess, _)| *excess > 0)
         else {
             index.discarded = SeqRanges::new();
@@ -427,12 +429,14 @@ impl Dispatcher {
             }
         }
         let excess = excess.saturating_sub(end - evaluated);
-        let seqs = index.discarded.iter().flat_map(|range| range.first..=range.last);
-        let waited = |seq: &Seq| match view.slot(channel, *seq) {
-            Some(slot) => slot.waiting > 0,
-            None => index.pages.exist && proxies.iter().any(|id| view.is_pending(*id, *seq)),
-        };
-        index.discarded = seqs.filter(waited).collect();
+        let earlier = std::mem::take(&mut index.discarded);
+        for id in proxies.iter().filter(|_| !earlier.is_empty()) {
+            index.discarded.insert_all(&view.unsettled_among(*id, &earlier));
+        }
+        // Each call visits them all. Their commit calls this again.
+        if index.discarded.range_count() >= limits::UNCONFIRMED_RANGES_MAX {
+            return;
+        }
         let discarded = index.discarded.count();
         if has_patterns {
             if self.apply_filters(view, channel) {
@@ -454,14 +458,21 @@ impl Dispatcher {
             discarded: &index.discarded,
             evaluated,
         };
-        let chosen = discard::choose(&candidates, index, policy, count);
+        let search = Search::new(policy, count, end);
+        let chosen = search.run(unfinished, &candidates, index, self.slice.search_steps());
         for id in proxies {
             let Ok(queue) = self.queue(view, id) else { continue };
-            chosen.iter().for_each(|range| queue.end_pending(view, range, Outcome::Discarded));
+            for range in chosen.events.iter() {
+                queue.end_pending(view, range, Outcome::Discarded);
+            }
             self.run_queue.wake(Owner::Proxy(id));
         }
         if let Some(index) = self.indexes.get_mut(&channel) {
-            chosen.iter().for_each(|range| index.discarded.insert_range(range));
+            index.discarded.insert_all(&chosen.events);
+            index.discard_search = chosen.rest;
+        }
+        if chosen.has_more {
+            self.stale.insert(channel);
         }
     }
 

@@ -18,6 +18,7 @@ use crate::dispatch::channel::index::Rank;
 use crate::dispatch::content::proxy::ProxyFilter;
 use crate::dispatch::flow::pacing::Pacing;
 use crate::dispatch::flow::rate::{Limit, Rate};
+use crate::dispatch::settle::discard::Search;
 use crate::dispatch::settle::pending::PendingSettlements;
 use crate::dispatch::settle::proposals::Proposals;
 use crate::dispatch::settle::subjects::Subjects;
@@ -100,6 +101,8 @@ pub(crate) struct Queue {
     pub(crate) delayed_checked: (Timestamp, Seq),
     /// Whether the next poll may discard further events, which must not be delivered meanwhile.
     pub(crate) awaits_discards: bool,
+    /// The unfinished search for events beyond `max_events`.
+    pub(crate) discard_search: Option<Search>,
     /// When the next event times out.
     pub(crate) timeout_due: Option<Timestamp>,
     /// Returned events that must be checked for having expired meanwhile.
@@ -150,6 +153,7 @@ impl Queue {
             passed_delayed: BTreeSet::new(),
             delayed_checked: (Timestamp(0), 0),
             awaits_discards: false,
+            discard_search: None,
             timeout_due: None,
             pacing: Pacing::default(),
             rate: Rate::default(),

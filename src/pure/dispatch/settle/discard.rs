@@ -4,10 +4,6 @@ use crate::dispatch::SlotView;
 use crate::dispatch::channel::index::{EventIndex, Rank};
 use crate::types::{Discard, Order, Seq, SeqRanges, Timestamp};
 
-/// The most events examined in one call; the rest are chosen in the next. It is more than a slice, because each call
-/// may have to pass over all that are in flight.
-const EXAMINED_MAX: usize = 65_536;
-
 /// The events to choose from: those pending for one proxy, or for any proxy of a channel.
 pub(crate) trait DiscardCandidates {
     /// The first of them at or after `seq`.
@@ -32,22 +28,69 @@ pub(crate) fn needs_records(policy: Discard) -> bool {
     matches!(policy, Discard::Priority | Discard::Deadline)
 }
 
-/// Chooses `count` events by the policy, or fewer if no more may be discarded.
-pub(crate) fn choose(
-    candidates: &impl DiscardCandidates,
-    index: &EventIndex,
+/// A search for the events to discard, which goes in slices. It chooses as if it had ended when it began: later
+/// events are left to the next search.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Search {
     policy: Discard,
-    count: u64,
-) -> SeqRanges {
-    let mut choice =
-        Choice { candidates, chosen: SeqRanges::new(), left: count, budget: EXAMINED_MAX };
-    match policy {
-        Discard::Fifo => drop(choice.oldest(Some(0), |_| Eligibility::Yes)),
-        Discard::Lifo => choice.newest(|_| Eligibility::Yes),
-        Discard::Priority => choice.lowest_priorities(index),
-        Discard::Deadline => choice.earliest_ends(index),
+    /// How many events are still to be chosen.
+    left: u64,
+    /// The channel's next sequence when it began.
+    end: Seq,
+    /// The rank at which it goes on, and the sequence within that.
+    rank: Rank,
+    next: Option<Seq>,
+    /// By deadline: the oldest event whose timeout is still to be compared.
+    aged: Option<Seq>,
+}
+
+/// The result of one slice of a search.
+pub(crate) struct Chosen {
+    pub events: SeqRanges,
+    /// The search, if it needs another slice. Nothing is delivered meanwhile, because it may choose any event.
+    pub rest: Option<Search>,
+    /// Whether another slice or another search is due at once.
+    pub has_more: bool,
+}
+
+impl Search {
+    /// A search for `count` events before `end`, or for fewer if no more may be discarded.
+    pub fn new(policy: Discard, count: u64, end: Seq) -> Search {
+        let rank = if policy == Discard::Priority { Rank::MAX } else { Rank::MIN };
+        let mut search = Search { policy, left: count, end, rank, next: None, aged: Some(0) };
+        search.begin_rank(rank);
+        search
     }
-    choice.chosen
+
+    fn begin_rank(&mut self, rank: Rank) {
+        self.rank = rank;
+        self.next = match self.policy {
+            Discard::Fifo | Discard::Deadline => Some(0),
+            Discard::Lifo | Discard::Priority => self.end.checked_sub(1),
+        };
+    }
+
+    /// Takes up to `steps` steps. An `unfinished` search goes first, but chooses no more events than this one would.
+    pub fn run(
+        self,
+        unfinished: Option<Search>,
+        candidates: &impl DiscardCandidates,
+        index: &EventIndex,
+        steps: usize,
+    ) -> Chosen {
+        let mut search = unfinished.filter(|other| other.policy == self.policy).unwrap_or(self);
+        search.left = search.left.min(self.left);
+        let has_grown = search.left < self.left;
+        let mut choice = Choice { candidates, search, chosen: SeqRanges::new(), steps };
+        match search.policy {
+            Discard::Fifo => choice.search.next = choice.oldest(search.next, |_| Eligibility::Yes),
+            Discard::Lifo => choice.search.next = choice.newest(search.next, |_| Eligibility::Yes),
+            Discard::Priority => choice.lowest_priorities(index),
+            Discard::Deadline => choice.earliest_ends(index),
+        }
+        let rest = Some(choice.search).filter(|search| search.left > 0 && choice.steps == 0);
+        Chosen { events: choice.chosen, rest, has_more: has_grown || rest.is_some() }
+    }
 }
 
 /// Whether an event belongs to the group being searched.
@@ -59,33 +102,38 @@ enum Eligibility {
     NotYet,
 }
 
+/// One slice of a search.
 struct Choice<'a, S> {
     candidates: &'a S,
+    search: Search,
     chosen: SeqRanges,
-    left: u64,
-    budget: usize,
+    steps: usize,
 }
 
 impl<S: DiscardCandidates> Choice<'_, S> {
-    fn is_done(&self) -> bool {
-        self.left == 0 || self.budget == 0
+    /// Counts a step. Returns false if the slice is over.
+    fn step(&mut self) -> bool {
+        let goes_on = self.search.left > 0 && self.steps > 0;
+        self.steps -= usize::from(goes_on);
+        goes_on
     }
 
     /// Chooses the event if it may be discarded. Returns the next sequence to examine.
     fn examine(&mut self, seq: Seq) -> Seq {
-        self.budget -= 1;
         let free = self.candidates.next_free(seq);
         if free == seq && !self.chosen.contains(seq) {
             self.chosen.insert(seq);
-            self.left -= 1;
+            self.search.left -= 1;
         }
         free.max(seq + 1)
     }
 
-    /// Examines eligible events from `from` on, oldest first. Returns where it stopped.
+    /// Examines eligible events from `from` on, oldest first. Returns where it stopped, if any are left.
     fn oldest(&mut self, mut from: Option<Seq>, fits: impl Fn(Seq) -> Eligibility) -> Option<Seq> {
-        while !self.is_done() {
-            let seq = self.candidates.first_from(from?)?;
+        while let Some(first) = from
+            && self.step()
+        {
+            let seq = self.candidates.first_from(first).filter(|seq| *seq < self.search.end)?;
             from = match fits(seq) {
                 Eligibility::Yes => Some(self.examine(seq)),
                 Eligibility::No(next) => next,
@@ -95,31 +143,32 @@ impl<S: DiscardCandidates> Choice<'_, S> {
         from
     }
 
-    /// Examines eligible events, newest first.
-    fn newest(&mut self, fits: impl Fn(Seq) -> Eligibility) {
-        let mut upto = Some(Seq::MAX);
-        while !self.is_done()
-            && let Some(seq) = upto.and_then(|upto| self.candidates.last_upto(upto))
+    /// The same from `upto` down, newest first.
+    fn newest(&mut self, mut upto: Option<Seq>, fits: impl Fn(Seq) -> Eligibility) -> Option<Seq> {
+        while let Some(last) = upto
+            && self.step()
         {
+            let seq = self.candidates.last_upto(last)?;
             upto = match fits(seq) {
                 Eligibility::Yes => {
                     self.examine(seq);
                     seq.checked_sub(1)
                 }
                 Eligibility::No(next) => next,
-                Eligibility::NotYet => return,
+                Eligibility::NotYet => return Some(seq),
             };
         }
+        upto
     }
 
     /// Chooses from the lowest priority up, newest first within each. So a new event is itself
     /// discarded unless its priority is higher.
     fn lowest_priorities(&mut self, index: &EventIndex) {
         let order = Order::Priority;
-        let mut upto = Rank::MAX;
-        while let Some(rank) = index.last_rank(order, upto)
-            && !self.is_done()
-        {
+        while let Some(rank) = index.last_rank(order, self.search.rank) {
+            if rank != self.search.rank {
+                self.search.begin_rank(rank);
+            }
             let fits = |seq| match index.class(order, rank) {
                 Some(class) => member(seq, class.last_upto(seq)),
                 None => match index.marked(order).around(seq) {
@@ -127,8 +176,11 @@ impl<S: DiscardCandidates> Choice<'_, S> {
                     None => Eligibility::Yes,
                 },
             };
-            self.newest(fits);
-            upto = rank - 1;
+            self.search.next = self.newest(self.search.next, fits);
+            if self.search.next.is_some() {
+                return;
+            }
+            self.search.begin_rank(rank - 1);
         }
     }
 
@@ -137,10 +189,10 @@ impl<S: DiscardCandidates> Choice<'_, S> {
     fn earliest_ends(&mut self, index: &EventIndex) {
         let order = Order::Deadline;
         let (candidates, timeout_ms) = (self.candidates, self.candidates.timeout_ms());
-        let (mut from, mut aged) = (Rank::MIN, Some(0).filter(|_| timeout_ms > 0));
-        while let Some((rank, class)) = index.next_class(order, from)
-            && !self.is_done()
-        {
+        while let Some((rank, class)) = index.next_class(order, self.search.rank) {
+            if rank != self.search.rank {
+                self.search.begin_rank(rank);
+            }
             let ends_before = |seq| {
                 let end = candidates.slot(seq).map(|slot| slot.accepted.plus_millis(timeout_ms));
                 match end.is_some_and(|end| end <= Timestamp(rank.unsigned_abs())) {
@@ -152,10 +204,14 @@ impl<S: DiscardCandidates> Choice<'_, S> {
                 Some(class) => member(seq, class.next_from(seq)),
                 None => member(seq, index.next_endless(seq)),
             };
-            aged = self.oldest(aged, ends_before);
-            self.oldest(Some(0), fits);
-            let Some(next) = rank.checked_add(1) else { break };
-            from = next;
+            if timeout_ms > 0 {
+                self.search.aged = self.oldest(self.search.aged, ends_before);
+            }
+            self.search.next = self.oldest(self.search.next, fits);
+            if self.search.next.is_some() || rank == Rank::MAX {
+                return;
+            }
+            self.search.begin_rank(rank + 1);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Policy settlements of one proxy: events that end without a consumer because of their stop time,
 //! a timeout, or too long a backlog. Also runs the filter in `type_filter`.
 
-use super::discard::{self, DiscardCandidates};
+use super::discard::{self, DiscardCandidates, Search};
 use crate::dispatch::channel::index::{EventIndex, rank};
 use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::pages::first_sealed;
@@ -35,8 +35,10 @@ impl Queue {
         // Events that are about to be filtered, skipped or expired take no room.
         let is_shrinking = unfiltered || unscanned || timeouts;
         let excess = !is_shrinking && self.discard_excess(view, index, now);
-        self.awaits_discards = excess || (unfiltered && self.definition.service.max_events > 0);
-        is_shrinking || excess
+        self.awaits_discards = index.discard_search.is_some()
+            || (excess && self.discard_search.is_some())
+            || (unfiltered && self.definition.service.max_events > 0);
+        is_shrinking || excess || self.awaits_discards
     }
 
     /// Switches to the order of the current definition. Delivered events keep their state; all
@@ -278,6 +280,7 @@ impl Queue {
     ) -> bool {
         let service = self.definition.service;
         let since = self.pages.discards_wait_since.take().unwrap_or(now);
+        let unfinished = self.discard_search.take();
         if service.max_events == 0 || index.claims_until.is_some() || self.is_scanning_pages(index)
         {
             return false;
@@ -308,10 +311,14 @@ impl Queue {
             return false;
         }
         let candidates = ProxyBacklog { view, queue: self, end };
-        let count = excess.min(self.slice.search_steps() as u64);
-        let chosen = discard::choose(&candidates, index, service.discard, count);
-        chosen.iter().take(room).for_each(|range| self.end(view, range, Outcome::Discarded));
-        !chosen.is_empty() && chosen.count() < excess && chosen.range_count() <= room
+        let search = Search::new(service.discard, excess, view.next_seq(channel).unwrap_or(end));
+        let chosen = search.run(unfinished, &candidates, index, self.slice.search_steps());
+        chosen.events.iter().take(room).for_each(|range| self.end(view, range, Outcome::Discarded));
+        if chosen.events.range_count() > room {
+            return false;
+        }
+        self.discard_search = chosen.rest;
+        chosen.has_more
     }
 }
 

@@ -314,10 +314,10 @@ impl StateView for FakeFacts {
         self.scheduling
     }
 
-    fn overflow(&self, channel: ChannelId) -> Option<(u64, Discard)> {
+    fn overflow(&self, _: ChannelId) -> Option<(u64, Discard)> {
         let (max, policy) = self.max_queue_length;
-        let slots = (1..self.end()).filter_map(|seq| self.slot(channel, seq));
-        let waited = || slots.filter(|slot| slot.waiting > 0).count() as u64;
+        let is_awaited = |seq: &Seq| self.proxies.keys().any(|id| self.is_pending(*id, *seq));
+        let waited = || (1..self.end()).filter(is_awaited).count() as u64;
         (max > 0).then(|| (waited().saturating_sub(max), policy))
     }
 

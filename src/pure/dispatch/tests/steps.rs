@@ -38,25 +38,29 @@ impl Run {
     fn settle(&mut self) {
         self.dispatcher.channel_touched(CHANNEL);
         while self.dispatcher.next_wakeup().is_some_and(|due| due <= self.now) {
-            self.facts.reads.set(0);
-            self.facts.lookups.set(0);
-            let unstarted = self.unstarted();
-            let actions = self.dispatcher.poll(&self.facts, self.now);
-            self.longest = self.longest.max(self.facts.reads.get());
-            let released = unstarted.saturating_sub(self.unstarted());
-            let steps = self.facts.reads.get() + self.facts.lookups.get() + released;
-            self.most_steps = self.most_steps.max(steps);
-            for action in actions {
-                match &action {
-                    Action::Settle { proxy, proposal, .. } => {
-                        let stale = self.facts.apply(&action);
-                        self.dispatcher.applied(*proxy, *proposal, stale, self.now);
-                    }
-                    Action::Deliver { events, .. } => {
-                        self.delivered.extend(events.iter().map(|event| event.seq));
-                    }
-                    _ => {}
+            self.poll();
+        }
+    }
+
+    fn poll(&mut self) {
+        self.facts.reads.set(0);
+        self.facts.lookups.set(0);
+        let unstarted = self.unstarted();
+        let actions = self.dispatcher.poll(&self.facts, self.now);
+        self.longest = self.longest.max(self.facts.reads.get());
+        let released = unstarted.saturating_sub(self.unstarted());
+        let steps = self.facts.reads.get() + self.facts.lookups.get() + released;
+        self.most_steps = self.most_steps.max(steps);
+        for action in actions {
+            match &action {
+                Action::Settle { proxy, proposal, .. } => {
+                    let stale = self.facts.apply(&action);
+                    self.dispatcher.applied(*proxy, *proposal, stale, self.now);
                 }
+                Action::Deliver { events, .. } => {
+                    self.delivered.extend(events.iter().map(|event| event.seq));
+                }
+                _ => {}
             }
         }
     }

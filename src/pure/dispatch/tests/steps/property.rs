@@ -111,12 +111,6 @@ impl Mix {
         fits(&self.service) || self.operations.iter().any(sets)
     }
 
-    /// Each such discard passes over the settled events that are still in the index, in one step.
-    fn discards_by_rank(&self) -> bool {
-        let is_ranked = |policy| matches!(policy, Discard::Priority | Discard::Deadline);
-        self.has_service(|service| service.max_events > 0 && is_ranked(service.discard))
-    }
-
     /// A fair proxy chooses among the keys that it has read so far. Deliveries go on while discards wait for expiry
     /// or superseding. And an ordered key waits for the commit of those, which comes between two slices.
     fn depends_on_slices(&self) -> bool {
@@ -218,8 +212,7 @@ impl Run {
 #[test]
 fn the_longest_poll_does_not_grow_with_the_backlog() {
     let mut failures = Vec::new();
-    let mixes = (0..SEEDS).map(|seed| (seed, Mix::new(seed)));
-    for (seed, mix) in mixes.filter(|(_, mix)| !mix.discards_by_rank()) {
+    for (seed, mix) in (0..SEEDS).map(|seed| (seed, Mix::new(seed))) {
         let (small, large) = (mix.run(SIZE, SMALL).1, mix.run(10 * SIZE, SMALL).1);
         // Several kinds of work may meet in one poll. A step for every second event is more than this.
         let most = small.iter().max().unwrap() + SIZE as usize;
@@ -236,5 +229,71 @@ fn slices_do_not_change_what_is_delivered() {
     for (seed, mix) in mixes.filter(|(_, mix)| !mix.depends_on_slices()) {
         let (sliced, whole) = (mix.run(SIZE, SMALL).0, mix.run(SIZE, UNLIMITED).0);
         assert_eq!(sliced.delivered, whole.delivered, "seed {seed}: {mix:?}");
+    }
+}
+
+/// Lowers the limit of a proxy or a channel to 20 events, twice. The second search meets what the first has settled.
+fn discard_backlogs(discard: Discard, is_of_channel: bool, size: usize, slice: Slice) -> Run {
+    let mut run = Run::new(ProxyQos::default());
+    run.dispatcher = Dispatcher::new(Tenure(1)).with_slice(slice);
+    let mut most_steps = 0;
+    for _ in 0..2 {
+        run.publish(size, |number, event| {
+            let value = number * 7919 % 30_000;
+            (event.priority, event.stop) = (value as i16, LATER.plus_millis(value));
+        });
+        run.most_steps = 0;
+        for max_events in [20, 0] {
+            if is_of_channel {
+                run.facts.max_queue_length = (max_events, discard);
+            } else {
+                let service = ProxyQos { max_events, discard, ..ProxyQos::default() };
+                run.carry_out(Operation::Change(service));
+            }
+            run.consume();
+        }
+        most_steps = most_steps.max(run.most_steps);
+    }
+    Run { most_steps, ..run }
+}
+
+#[test]
+fn discards_go_in_slices_and_choose_the_same_events() {
+    for discard in [Discard::Fifo, Discard::Lifo, Discard::Priority, Discard::Deadline] {
+        for is_of_channel in [false, true] {
+            let run = |size, slice| discard_backlogs(discard, is_of_channel, size as usize, slice);
+            let (small, whole) = (run(SIZE, SMALL), run(SIZE, UNLIMITED));
+            assert_eq!(small.delivered, whole.delivered, "{discard:?}, {is_of_channel}");
+            assert_eq!(small.facts.pending(PROXY), whole.facts.pending(PROXY));
+            assert_eq!(small.facts.pending(PROXY).len(), 20 - 2 * CREDIT as usize);
+            let (small, large) = (small.most_steps, run(10 * SIZE, SMALL).most_steps);
+            let most = small + SIZE as usize;
+            assert!(large <= most, "{discard:?}, {is_of_channel}: {small}, and then {large}");
+        }
+    }
+}
+
+#[test]
+fn deliveries_go_on_while_every_search_for_discards_needs_several_slices() {
+    for is_of_channel in [false, true] {
+        let mut run = discard_backlogs(Discard::Priority, is_of_channel, SIZE as usize, SMALL);
+        if is_of_channel {
+            run.facts.max_queue_length = (5, Discard::Priority);
+        } else {
+            let service =
+                ProxyQos { max_events: 5, discard: Discard::Priority, ..Default::default() };
+            run.carry_out(Operation::Change(service));
+        }
+        run.delivered.clear();
+        run.attach(CREDIT);
+        for _ in 0..100 {
+            let event = SlotView { priority: i16::MAX, ..FakeFacts::plain(2, 10) };
+            run.facts.events.extend([event; 3]);
+            run.dispatcher.channel_touched(CHANNEL);
+            run.poll();
+        }
+        assert_eq!(run.delivered.len(), CREDIT as usize);
+        run.settle();
+        assert_eq!(run.facts.pending(PROXY).len(), 5 + CREDIT as usize);
     }
 }
