@@ -191,12 +191,15 @@ impl Dispatcher {
             }
         }
         self.define_filters(view, channel, proxies);
-        // A seek brings back events whose timers have fired already.
+        // A seek brings back events whose timers have fired already, and so does the removal of a filter.
         let Some(index) = self.indexes.get_mut(&channel) else { return };
-        if index.ended().count() > self.slice.steps as u64 {
-            index.stop_again();
+        let Some(first) = proxies.iter().filter_map(|id| view.next_unsettled(*id, 0)).min() else {
+            return;
+        };
+        let ended = index.ended().within(SeqRange { first, last: Seq::MAX });
+        if ended.count() > self.slice.steps as u64 {
+            index.stop_again(&ended);
         } else {
-            let ended = index.ended().clone();
             self.expire(view, channel, proxies, &ended);
         }
     }

@@ -206,11 +206,6 @@ impl Dispatcher {
             let Ok(queue) = self.queue(view, id) else { continue };
             queue.replace_filter(view, defined);
             let watermark = queue.watermark();
-            let Some(index) = self.indexes.get(&channel) else { return };
-            if let (None, Some(queue)) = (defined, self.queues.get_mut(&id)) {
-                // Stop times that came while the events were excluded or not evaluated.
-                queue.stopped(view, index.ended());
-            }
             if let (Some(defined), Some(index)) = (defined, self.indexes.get_mut(&channel)) {
                 let selector =
                     Selector::of_proxy(view.interest(id), defined.on_error, defined.keeps_unknown);

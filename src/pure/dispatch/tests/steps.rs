@@ -247,3 +247,16 @@ fn a_subscriber_gets_many_events_of_one_start_time_once_and_in_order() {
     run.settle();
     assert!(run.delivered.into_iter().eq(1..=SIZE as Seq));
 }
+
+#[test]
+fn changes_of_definitions_do_not_hold_up_a_channel_with_many_expired_events() {
+    let mut run = Run::new(ProxyQos::default());
+    run.publish(SIZE, |_, event| event.stop = LATER);
+    run.now = LATER;
+    run.settle();
+    run.attach(1);
+    run.facts.events.push(FakeFacts::plain(2, 10));
+    run.facts.definitions += 1;
+    run.poll();
+    assert_eq!(run.delivered, [SIZE as Seq + 1]);
+}

@@ -28,9 +28,9 @@ impl EventIndex {
         stopped
     }
 
-    /// Has [`EventIndex::take_due`] return the events again whose stop time has come.
-    pub fn stop_again(&mut self) {
-        self.stopping.insert_all(&(&self.ended).into());
+    /// Has [`EventIndex::take_due`] return these events again, whose stop time has come.
+    pub fn stop_again(&mut self, events: &SeqRanges) {
+        self.stopping.insert_all(&events.into());
         self.has_more_due = true;
     }
 
