@@ -258,16 +258,21 @@ impl KeyOrder {
         self.change_set(key, |set| set.insert(place));
     }
 
-    /// The waiting event that goes next, and its key.
-    pub(super) fn first(&mut self, is_pending: impl Fn(Seq) -> bool) -> Option<(Place, OrderKey)> {
-        loop {
+    /// The waiting event that goes next, and its key, unless the steps that are `left` run out.
+    pub(super) fn first(
+        &mut self,
+        is_pending: impl Fn(Seq) -> bool,
+        left: &mut usize,
+    ) -> Option<(Place, OrderKey)> {
+        while *left > 0 {
             self.refresh();
             let OpenKey { rank, seq, key, .. } = *self.open.first()?;
             if self.waits(seq) && is_pending(seq) {
                 return Some(((rank, seq), key));
             }
-            self.first_of(key, &is_pending);
+            self.first_of(key, &is_pending, left);
         }
+        None
     }
 
     /// The rank of that event, as of the last refresh.
@@ -275,17 +280,19 @@ impl KeyOrder {
         self.open.first().map(|entry| entry.rank)
     }
 
-    /// The first waiting event of a key. Drops the forgotten and settled ones before it.
+    /// The first waiting event of a key. Drops up to `left` forgotten and settled ones before it.
     pub(super) fn first_of(
         &mut self,
         key: OrderKey,
         is_pending: impl Fn(Seq) -> bool,
+        left: &mut usize,
     ) -> Option<Place> {
         loop {
             let (rank, seq) = self.states.get(&key)?.waiting.first()?;
             if self.waits(seq) && is_pending(seq) {
                 return Some((rank, seq));
             }
+            *left = left.checked_sub(1)?;
             self.pop(key);
         }
     }

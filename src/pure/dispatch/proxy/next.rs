@@ -109,8 +109,8 @@ impl Queue {
             return self.take_ready(seq).map(|next| Next { is_admitted: true, ..next });
         }
         let unread = self.read_ahead(context.view, scope);
-        let place =
-            self.key_order.first_of(key, |seq| context.view.is_pending(scope.proxy, seq))?;
+        let is_pending = |seq| context.view.is_pending(scope.proxy, seq);
+        let place = self.key_order.first_of(key, is_pending, &mut self.progress.steps_left)?;
         let is_next =
             unread.is_none_or(|(other, _)| place < other) && !self.progress.is_interrupted();
         (is_next
@@ -161,7 +161,8 @@ impl Queue {
         {
             return unread;
         }
-        let waiting = self.key_order.first(|seq| view.is_pending(scope.proxy, seq));
+        let is_pending = |seq| view.is_pending(scope.proxy, seq);
+        let waiting = self.key_order.first(is_pending, &mut self.progress.steps_left);
         unread.into_iter().chain(waiting.map(|(place, key)| (place, Source::Key(key)))).min()
     }
 

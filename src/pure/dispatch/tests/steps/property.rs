@@ -297,3 +297,17 @@ fn deliveries_go_on_while_every_search_for_discards_needs_several_slices() {
         assert_eq!(run.facts.pending(PROXY).len(), 5 + CREDIT as usize);
     }
 }
+
+#[test]
+fn purged_events_leave_the_set_of_their_key_in_slices() {
+    let mut run = Run::new(ProxyQos { fair_by_key: true, ..ProxyQos::default() });
+    run.dispatcher = Dispatcher::new(Tenure(1)).with_slice(SMALL);
+    run.attach(0);
+    run.publish(4 * SMALL.search_steps(), |_, event| event.order_key = OrderKey(1));
+    run.carry_out(Operation::PurgeHalf);
+    run.dispatcher.credit(CONSUMER, 1, 0).unwrap();
+    run.poll();
+    assert!(run.delivered.is_empty());
+    run.settle();
+    assert_eq!(run.delivered, [run.facts.end() / 2 + 1]);
+}
