@@ -144,7 +144,8 @@ impl Dispatcher {
             Attachment::Volatile { channel, next_seq, types, resumes } => {
                 let end = view.next_seq(channel).ok_or_else(unknown_channel)?;
                 let next = next_seq.min(end).max(1);
-                let mut cursor = Cursor::new(consumer, channel, self.tenure, (next, resumes));
+                let mut cursor =
+                    Cursor::new(consumer, channel, self.tenure, (next, resumes), self.slice);
                 if resumes.is_none() {
                     cursor.gaps_from = view.last_events_end(channel, next);
                 }
@@ -722,6 +723,9 @@ impl Dispatcher {
             let mut may_plan = cursor.take_filter_results(view, index, now);
             let context = DispatchContext { view, index, now };
             let given = cursor.serve(&context, turn, &mut self.consumers, out);
+            if cursor.is_looking_back() {
+                self.unfinished.push(Owner::Volatile(consumer));
+            }
             self.page_reads.extend(cursor.page_read().filter(|_| index.pages.exist));
             // The cursor's progress may have made room for more results.
             may_plan |= cursor.take_filter_results(view, index, now);

@@ -9,6 +9,7 @@ use super::content::subscriber::SubscriberFilter;
 use super::flow::consumers::Consumers;
 use super::owner::Owner;
 use super::proxy::serve::DispatchContext;
+use super::slice::Slice;
 use super::{Action, ConsumerKey, Delivery, Need, PageRead, PageView, SlotView, StateView};
 use crate::types::{ChannelId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, TypeId, limits};
 
@@ -25,6 +26,9 @@ pub(super) struct Cursor {
     known: Seq,
     /// For a resumed consumer: the sequence at which its earlier attachment began.
     resumes: Option<Seq>,
+    /// It has looked back at the events before this sequence.
+    looked_back: Seq,
+    slice: Slice,
     /// Events before this sequence may have been delivered on an earlier connection.
     fresh_from: Seq,
     /// Missing events before this sequence are no gap: they lie between the last events of subjects.
@@ -53,6 +57,7 @@ impl Cursor {
         channel: ChannelId,
         tenure: Tenure,
         (next, resumes): (Seq, Option<Seq>),
+        slice: Slice,
     ) -> Cursor {
         let (early, started) = (SeqRanges::new(), SeqRanges::new());
         let fresh_from = if resumes.is_some() { next } else { 0 };
@@ -64,6 +69,8 @@ impl Cursor {
             next,
             known,
             resumes,
+            looked_back: 0,
+            slice,
             fresh_from,
             gaps_from: 0,
             early,
@@ -193,21 +200,54 @@ impl Cursor {
         let is_needed =
             |page: &PageView| page.has_starts && !index.pages.lost.contains(page.range.first);
         self.awaited = pages.find(is_needed).map(|page| page.range.first);
-        if self.awaited.is_none() && self.resumes.take().is_some_and(|from| from < self.next) {
-            self.look_back(*view, index, from, *now);
+        if self.awaited.is_none() && !self.look_back(*view, index, from, *now) {
+            self.resumes = None;
         }
     }
 
+    /// Whether its look back needs another turn.
+    pub fn is_looking_back(&self) -> bool {
+        self.resumes.is_some() && self.awaited.is_none()
+    }
+
     /// Finds earlier events that had to wait for a start time. Which of them the consumer got on
-    /// its earlier connection is unknown, so all are delivered.
-    fn look_back(&mut self, view: &impl StateView, index: &EventIndex, from: Seq, now: Timestamp) {
-        let passed = SeqRange { first: from, last: self.next - 1 };
+    /// its earlier connection is unknown, so all are delivered. Returns true if it needs another slice.
+    fn look_back(
+        &mut self,
+        view: &impl StateView,
+        index: &EventIndex,
+        from: Seq,
+        now: Timestamp,
+    ) -> bool {
+        let (channel, next) = (self.channel, self.next);
+        let next_timed =
+            |from| index.next_timed(view, channel, from, now).filter(|seq| *seq < next);
+        if let Some(first) = next_timed(from.max(self.looked_back)) {
+            self.looked_back = next.min(first + self.slice.search_steps() as u64);
+            self.look_back_at(view, index, SeqRange { first, last: self.looked_back - 1 }, now);
+            if next_timed(self.looked_back).is_some() {
+                return true;
+            }
+        }
+        let from = from.max(next.saturating_sub(limits::HISTORY_EVENTS));
+        let near = view.marked(channel, from).take_while(|(seq, _)| *seq < next);
+        near.for_each(|(seq, slot)| self.remember(seq, &slot, index, now));
+        false
+    }
+
+    fn look_back_at(
+        &mut self,
+        view: &impl StateView,
+        index: &EventIndex,
+        passed: SeqRange,
+        now: Timestamp,
+    ) {
         let has_patterns = index.interests.has_patterns(Owner::Volatile(self.consumer));
         let mut timed = index.unstarted().within(passed);
         let lately = index.started_lately_within(view, self.channel, passed, now);
         if !has_patterns {
             // There may be many, and it wants them all.
-            self.early = std::mem::take(&mut timed);
+            self.early.insert_all(&std::mem::take(&mut timed));
         }
         timed.insert_all(&lately);
         for seq in timed.iter().flat_map(|range| range.first..=range.last) {
@@ -218,10 +258,6 @@ impl Cursor {
                 None => {}
             }
         }
-        let next = self.next;
-        let from = from.max(next.saturating_sub(limits::HISTORY_EVENTS));
-        let near = view.marked(self.channel, from).take_while(|(seq, _)| *seq < next);
-        near.for_each(|(seq, slot)| self.remember(seq, &slot, index, now));
     }
 
     /// Queues an event behind the cursor for delivery if it has, or had, to wait for its start

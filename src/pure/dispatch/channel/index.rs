@@ -112,10 +112,13 @@ pub(crate) struct EventIndex {
     early_starts: u64,
     /// Events whose start time passed recently, by start time.
     started_lately: BTreeMap<Timestamp, SeqRanges>,
-    /// The union of `priorities`; the next two are those of `stops` and `starts`.
+    /// Whether the last slice has left events in there that started too long ago.
+    has_old_starts: bool,
+    /// The union of `priorities`; the next three are those of `stops`, `starts` and `started_lately`.
     with_priority: SeqRanges,
     with_stop: SeqRanges,
     with_start: SeqSet,
+    with_recent_start: SeqSet,
     /// Events whose stop time has passed. A proxy that ignores stop times ranks them as never
     /// expiring.
     ended: SeqRanges,
@@ -178,7 +181,7 @@ impl EventIndex {
 
     /// Whether it needs further slices.
     pub fn has_work(&self) -> bool {
-        !self.is_ready() || self.cleanup.is_some()
+        !self.is_ready() || self.cleanup.is_some() || self.has_old_starts
     }
 
     /// Gives the events that were started early their new start times.
@@ -277,16 +280,35 @@ impl EventIndex {
         range: SeqRange,
         now: Timestamp,
     ) -> SeqRanges {
-        let found = self.started_lately.values().flat_map(|events| events.overlap(range));
-        let mut found = sorted(found.collect());
+        let mut found = self.with_recent_start.within(range);
         let after = lately_after(now);
-        if let Some((first, _)) = self.omitted_lately.filter(|(_, built)| *built > after) {
+        if let Some(first) = self.first_omitted_lately(now) {
             let events = view.active(channel, first.max(range.first), after);
             let events = events.take_while(|(seq, _)| *seq <= range.last);
             let started = events.filter(|(_, slot)| after < slot.start && slot.start <= now);
             found.insert_all(&started.map(|(seq, _)| seq).collect());
         }
         found
+    }
+
+    /// The first event that may have started lately, and that the build has omitted.
+    fn first_omitted_lately(&self, now: Timestamp) -> Option<Seq> {
+        self.omitted_lately.filter(|(_, built)| *built > lately_after(now)).map(|(first, _)| first)
+    }
+
+    /// The first event from `from` on that may be unstarted, or have started lately.
+    pub fn next_timed(
+        &self,
+        view: &impl StateView,
+        channel: ChannelId,
+        from: Seq,
+        now: Timestamp,
+    ) -> Option<Seq> {
+        let omitted = self.first_omitted_lately(now).and_then(|first| {
+            view.active(channel, first.max(from), lately_after(now)).next().map(|(seq, _)| seq)
+        });
+        let sets = [&self.with_start, &self.with_recent_start];
+        sets.into_iter().filter_map(|set| set.first_from(from)).chain(omitted).min()
     }
 
     /// Whether the stop time of an event has come.

@@ -5,7 +5,9 @@ mod property;
 use super::fake::{CHANNEL, FakeFacts};
 use crate::dispatch::slice::Slice;
 use crate::dispatch::*;
-use crate::types::{ConsumerIdentity, Order, OrderKey, ProxyId, ProxyQos, Seq, Tenure, Timestamp};
+use crate::types::{
+    ConsumerIdentity, Order, OrderKey, ProxyId, ProxyQos, Seq, SeqRange, Tenure, Timestamp, limits,
+};
 
 const PROXY: ProxyId = ProxyId(1);
 const CONSUMER: ConsumerKey = ConsumerKey(1);
@@ -259,4 +261,51 @@ fn changes_of_definitions_do_not_hold_up_a_channel_with_many_expired_events() {
     run.facts.definitions += 1;
     run.poll();
     assert_eq!(run.delivered, [SIZE as Seq + 1]);
+}
+
+/// Lets a subscriber resume behind all events.
+fn resume(run: &mut Run) {
+    let who = (CONSUMER, ConsumerIdentity { client: 1, consumer: 1 });
+    let (next_seq, types) = (run.facts.end(), Default::default());
+    let to = Attachment::Volatile { channel: CHANNEL, next_seq, types, resumes: Some(1) };
+    let mode = Mode::Push { events: limits::CREDIT_EVENTS_MAX, bytes: 1 << 30 };
+    run.dispatcher.attach(&run.facts, who, to, mode).unwrap();
+}
+
+/// A channel whose first events have just started. More than the last 10,000 have no start time.
+fn after_many_starts() -> Run {
+    let mut run = Run::new(ProxyQos::default());
+    run.dispatcher = Dispatcher::new(Tenure(1)).with_slice(Slice { steps: 8 });
+    run.publish(2000, |_, event| event.start = LATER);
+    run.publish(limits::HISTORY_EVENTS as usize, |_, _| {});
+    run.now = LATER;
+    run.settle();
+    run
+}
+
+#[test]
+fn a_resumed_subscriber_looks_back_in_slices() {
+    let mut run = after_many_starts();
+    resume(&mut run);
+    run.longest = 0;
+    run.poll();
+    assert!(run.longest <= run.dispatcher.slice.search_steps(), "{}", run.longest);
+    run.settle();
+    assert!(run.delivered.into_iter().eq(1..=2000));
+}
+
+#[test]
+fn old_starts_are_forgotten_in_slices() {
+    let mut run = after_many_starts();
+    let remembered = |run: &Run| {
+        let (index, all) = (&run.dispatcher.indexes[&CHANNEL], SeqRange { first: 1, last: 2000 });
+        index.started_lately_within(&run.facts, CHANNEL, all, run.now).count()
+    };
+    run.now = LATER.plus_millis(2 * limits::RESUME_STARTS_MS);
+    run.facts.events.push(SlotView { start: run.now, ..FakeFacts::plain(2, 10) });
+    run.dispatcher.channel_touched(CHANNEL);
+    run.poll();
+    assert!((1900..2000).contains(&remembered(&run)));
+    run.settle();
+    assert_eq!(remembered(&run), 0);
 }

@@ -14,7 +14,19 @@ impl EventIndex {
         let due = (self.take_started(now, left), self.take_stopped(now, left));
         self.has_more_due =
             !self.stopping.is_empty() || self.first_time().is_some_and(|time| time <= now);
+        // Each start brings a step, so that old ones are forgotten as fast as new ones come.
+        let mut steps = *left + due.0.count() as usize;
+        self.forget_old_starts(now, &mut steps);
+        *left = steps.min(*left);
         due
+    }
+
+    fn forget_old_starts(&mut self, now: Timestamp, left: &mut usize) {
+        let old = lately_after(now);
+        while let Some((_, events)) = take_first(&mut self.started_lately, old, left) {
+            events.iter().for_each(|range| self.with_recent_start.remove(range));
+        }
+        self.has_old_starts = self.started_lately.keys().next().is_some_and(|time| *time <= old);
     }
 
     /// Gathers all before it returns any, because scattered events would be slow to settle.
@@ -41,10 +53,8 @@ impl EventIndex {
             started.extend(events.iter());
             if lately(time) {
                 self.started_lately.entry(time).or_default().insert_all(&events);
+                events.iter().for_each(|range| self.with_recent_start.insert(range));
             }
-        }
-        while self.started_lately.first_key_value().is_some_and(|(time, _)| !lately(*time)) {
-            self.started_lately.pop_first();
         }
         let started = sorted(started);
         started.iter().for_each(|range| self.with_start.remove(range));

@@ -3,7 +3,7 @@
 use fastrand::Rng;
 
 use super::*;
-use crate::types::{Discard, Interest, Outcome, SeqRange};
+use crate::types::{Discard, Interest, Outcome};
 
 const SEEDS: u64 = 60;
 const OPERATIONS: usize = 8;
