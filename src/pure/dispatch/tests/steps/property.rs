@@ -73,6 +73,8 @@ struct Mix {
     key: Attribute,
     kind: Attribute,
     operations: Vec<Operation>,
+    /// Whether the consumer comes only after an operation's settlements are committed.
+    awaits_commits: bool,
 }
 
 fn pick<T: Copy, const N: usize>(random: &mut Rng, choices: [T; N]) -> T {
@@ -103,7 +105,7 @@ impl Mix {
             pick(random, [NewTenure, Seek, PassHour, change, rare])
         };
         let operations = (0..OPERATIONS).map(operation).collect();
-        Mix { service, start, stop, priority, key, kind, operations }
+        Mix { service, start, stop, priority, key, kind, operations, awaits_commits: false }
     }
 
     fn has_service(&self, fits: impl Fn(&ProxyQos) -> bool) -> bool {
@@ -112,16 +114,25 @@ impl Mix {
     }
 
     /// A fair proxy chooses among the keys that it has read so far. Deliveries go on while discards wait for expiry
-    /// or superseding. And an ordered key waits for the commit of those, which comes between two slices.
+    /// or superseding.
     fn depends_on_slices(&self) -> bool {
-        let keeps_latest = self.operations.iter().any(|op| matches!(op, Operation::KeepLatest));
+        self.has_service(|service| {
+            let shrinks = service.timeout_ms > 0 || self.keeps_latest();
+            service.fair_by_key || (service.max_events > 0 && shrinks)
+        })
+    }
+
+    /// An ordered key waits for the commit of an expiry, a discard or a skip, while other keys go on.
+    fn blocks_keys(&self) -> bool {
         let has_stops = !matches!(self.stop.share, Share::None);
         self.has_service(|service| {
-            let (shrinks, discards) =
-                (service.timeout_ms > 0 || keeps_latest, service.max_events > 0);
-            let blocks_keys = service.by_key && (shrinks || discards || has_stops);
-            service.fair_by_key || (discards && shrinks) || blocks_keys
+            let ends_events = service.timeout_ms > 0 || service.max_events > 0;
+            service.by_key && (ends_events || self.keeps_latest() || has_stops)
         })
+    }
+
+    fn keeps_latest(&self) -> bool {
+        self.operations.iter().any(|op| matches!(op, Operation::KeepLatest))
     }
 
     /// Publishes a backlog, and carries out the operations. Returns the run, and the longest poll of each operation.
@@ -145,6 +156,12 @@ impl Mix {
         let mut longest = vec![std::mem::take(&mut run.most_steps)];
         for operation in &self.operations {
             run.carry_out(*operation);
+            if self.awaits_commits {
+                // The fake's proxies skip superseded events only once they have had a consumer.
+                run.attach(0);
+                run.settle();
+                run.dispatcher.detach(CONSUMER, Departure::Returned);
+            }
             run.consume();
             longest.push(std::mem::take(&mut run.most_steps));
         }
@@ -226,7 +243,8 @@ fn the_longest_poll_does_not_grow_with_the_backlog() {
 #[test]
 fn slices_do_not_change_what_is_delivered() {
     let mixes = (0..10 * SEEDS).map(|seed| (seed, Mix::new(seed)));
-    for (seed, mix) in mixes.filter(|(_, mix)| !mix.depends_on_slices()) {
+    for (seed, mut mix) in mixes.filter(|(_, mix)| !mix.depends_on_slices()) {
+        mix.awaits_commits = mix.blocks_keys();
         let (sliced, whole) = (mix.run(SIZE, SMALL).0, mix.run(SIZE, UNLIMITED).0);
         assert_eq!(sliced.delivered, whole.delivered, "seed {seed}: {mix:?}");
     }
