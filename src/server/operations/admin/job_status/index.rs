@@ -63,11 +63,18 @@ struct Index {
     entries: Vec<(Seq, u64)>,
     /// The first sequence that it has not read.
     next: Seq,
-    prune_at: usize,
+    /// The length at which it drops the events that are gone. `None` until it has read all events once.
+    prune_at: Option<usize>,
     /// The events before `next` that could not be read.
     unreadable: Vec<SeqRange>,
     /// When it has first met one of those, or has first lacked room.
     incomplete_since: Option<Instant>,
+}
+
+impl Index {
+    fn grown_len(&self) -> usize {
+        self.entries.len() + (self.entries.len() / 2).max(GROWTH_MIN)
+    }
 }
 
 /// The events with one id.
@@ -207,10 +214,10 @@ impl AdminContext {
             index.unreadable.clear();
             index.next = first;
         }
-        if retries || index.entries.len() >= index.prune_at {
+        if retries || index.prune_at.is_some_and(|len| index.entries.len() >= len) {
             let has = |covered: &Covered, entry: &(Seq, u64)| covered.has(entry.0);
             index.entries = self.those((channel, proxy), part, &index.entries, has).await?;
-            index.prune_at = index.entries.len() + (index.entries.len() / 2).max(GROWTH_MIN);
+            index.prune_at = Some(index.grown_len());
             shared.len.store(index.entries.len(), Ordering::Relaxed);
         }
         let mut unreadable = index.unreadable.clone();
@@ -248,6 +255,7 @@ impl AdminContext {
             }
             found.end = read.next;
         }
+        index.prune_at = index.prune_at.or(Some(index.grown_len()));
         // Settled events that are damaged are not read again.
         let is_open = |covered: &Covered, range: &SeqRange| covered.first_open(range).is_some();
         index.unreadable = self.those((channel, proxy), part, &index.unreadable, is_open).await?;
