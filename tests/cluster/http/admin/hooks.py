@@ -29,9 +29,10 @@ def create_fixtures():
 @schemathesis.hook
 def before_call(context, case, kwargs):
     assert case.path != "/v1/bridges", "generated requests must not define a bridge"
-    wait_ms = case.body.get("wait_ms") if isinstance(case.body, dict) else None
-    if isinstance(wait_ms, int) and 10 < wait_ms <= 60_000:
-        case.body["wait_ms"] = 10
+    for part in (case.body, case.query):
+        wait_ms = part.get("wait_ms") if isinstance(part, dict) else None
+        if isinstance(wait_ms, int) and 10 < wait_ms <= 60_000:
+            part["wait_ms"] = 10
 
 
 @schemathesis.hook
