@@ -23,6 +23,15 @@ async fn execute(rig: &Rig, command: Command) {
     assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
 }
 
+async fn seal(rig: &Rig, channel: ChannelId, first: u64) {
+    let range = SeqRange { first, last: first + PAGE - 1 };
+    let command = rig
+        .leader()
+        .await
+        .read(|machine| machine.channel(channel)?.seal_command(range, SeqRanges::default()));
+    execute(rig, command.unwrap()).await;
+}
+
 fn page_files(rig: &Rig, id: u64) -> Vec<String> {
     rig.disks[&id].paths().into_iter().filter(|path| path.contains("/page-")).collect()
 }
@@ -44,11 +53,7 @@ impl Scene {
             supplier.send(&leader, 256, 20).await.unwrap();
         }
         for first in (1..EVENTS).step_by(PAGE as usize) {
-            let range = SeqRange { first, last: first + PAGE - 1 };
-            let seal = leader.read(|machine| {
-                machine.channel(channel)?.seal_command(range, SeqRanges::default())
-            });
-            execute(&rig, seal.unwrap()).await;
+            seal(&rig, channel, first).await;
         }
         let filler = Supplier::open(&leader).await;
         let mut scene = Scene { rig, channel, filler };
@@ -88,6 +93,36 @@ impl Scene {
         }
         self.rig.agree().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_that_are_sealed_in_the_cache_go_to_page_files_and_to_no_segment() {
+    let mut rig = Rig::new(1, 64 << 20).await;
+    rig.payload_cache_bytes = 1 << 20;
+    rig.kill(1).await;
+    rig.start(1).await;
+    let leader = rig.leader().await;
+    let channel =
+        leader.read(|machine| machine.channel_by_name(&Name::default_channel()).unwrap().id());
+    let mut supplier = Supplier::open_on(&leader, channel).await;
+    supplier.wait_for_all(&leader).await;
+    // They fill the cache twice, so one batch is evicted.
+    for first in (1..22 * PAGE).step_by(PAGE as usize) {
+        supplier.send(&leader, PAGE as u32, 100).await.unwrap();
+        seal(&rig, channel, first).await;
+    }
+    until("page files", || (page_files(&rig, 1).len() >= 12).then_some(())).await;
+    for seq in (1..22 * PAGE).step_by(PAGE as usize) {
+        leader.load_page(channel, seq).await.unwrap();
+    }
+    assert_eq!(check_payloads(&leader, channel).await, 22 * PAGE);
+    let paths = rig.disks[&1].paths();
+    assert!(!paths.iter().any(|path| path.contains("/snap-")), "{paths:?}");
+    // A page file is written under the name of a segment.
+    let has_segment = || rig.disks[&1].paths().iter().any(|path| path.contains("/seg-"));
+    until("the last page file", || (!has_segment()).then_some(())).await;
+    drop(leader);
+    rig.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
