@@ -81,6 +81,29 @@ def test_a_wait_does_without_heartbeats_that_a_gateway_holds_back() -> None:
     assert preferences == ["keep-waiting=60000", ""]
 
 
+def test_a_wait_goes_on_with_the_rest_of_its_time_after_its_queue_is_removed(
+    cluster: Cluster, client: Client, channel: str
+) -> None:
+    name = f"{channel}q"
+    job = client.queue(name, keep_results="1d").enqueue(7)
+    with Gateway(cluster) as gateway, Client(gateway.url, gateway.token) as waiter:
+        waits: list[int] = []
+
+        def remove_at_first_status(_: bytes) -> None:
+            path = gateway.requests[-1][0]
+            if "/jobs/status" in path:
+                waits.append(int(path.rpartition("wait_ms=")[2].split()[0]))
+                if len(waits) == 1:
+                    cluster.api("DELETE", name)
+
+        gateway.own_status = remove_at_first_status
+        queue = waiter.queue(name, keep_results="1d")
+        queue.ensure()
+        with pytest.raises(TimeoutError):
+            queue.result(job, wait=3)
+        assert waits[1] < waits[0] - 1
+
+
 def test_a_wait_on_the_status_ends_with_a_result_that_another_has_stored(
     cluster: Cluster, client: Client, channel: str
 ) -> None:

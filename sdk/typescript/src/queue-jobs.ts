@@ -6,7 +6,7 @@ import { readEvent, type Listed } from "./cloud-events.js";
 import { AqueductError, JobFailed } from "./errors.js";
 import { mayLackSubject, type Handle } from "./handles.js";
 import type { Nodes, Send } from "./nodes.js";
-import { endOfWait, noResult, progress, result, runningId, timedOut } from "./results.js";
+import { noResult, progress, result, runningId, timedOut } from "./results.js";
 import { QUEUE } from "./rules.js";
 import { now } from "./timers.js";
 
@@ -80,8 +80,13 @@ export class QueueJobs {
     };
   }
 
-  async result<T>(job: Handle, results: string, waitMs: number, signal?: AbortSignal): Promise<T> {
-    const end = endOfWait(waitMs);
+  async result<T>(
+    job: Handle,
+    results: string,
+    wait: { waitMs: number; end: number },
+    signal?: AbortSignal,
+  ): Promise<T> {
+    const { waitMs, end } = wait;
     for (;;) {
       const answer = await this.#askForValues(job, results, end, signal);
       if (!answer) {

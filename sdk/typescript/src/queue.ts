@@ -9,7 +9,7 @@ import { handleOf, type Handle } from "./handles.js";
 import type { Nodes, Send } from "./nodes.js";
 import { QueueJobs, type JobStatus } from "./queue-jobs.js";
 import { QueueSetup } from "./queue-setup.js";
-import type { ResultOptions } from "./results.js";
+import { endOfWait, type ResultOptions } from "./results.js";
 import { QUEUE, unknownTypeSnoozeMs } from "./rules.js";
 import { backlogOf, reportRequest, type Backlog, type Qos } from "./settings.js";
 import { WORK_OPTIONS, type WorkOptions, type WorkSource } from "./work-options.js";
@@ -141,7 +141,8 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
     const results = this.#results();
     const handle = this.#handleOf(job);
     const { waitMs = 0, signal } = given(options, ["waitMs", "signal"]);
-    return await this.#guard(() => this.#jobs.result<Result>(handle, results, waitMs, signal), signal);
+    const wait = { waitMs, end: endOfWait(waitMs) };
+    return await this.#guard(() => this.#jobs.result<Result>(handle, results, wait, signal), signal);
   }
 
   async progress<T = unknown>(job: Accepted | string): Promise<T | undefined> {

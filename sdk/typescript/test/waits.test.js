@@ -81,8 +81,10 @@ test("a wait on the status ends with a result that another has stored", async (c
     if (!request.url.includes("/jobs/status")) return;
     await client.publish(`${name}.results`, 8, { type: "aqueduct.result", subject: job.id });
   });
-  const options = { waitMs: 60_000, channel: name, signal: AbortSignal.timeout(30_000) };
+  const began = Date.now();
+  const options = { waitMs: 60_000, channel: name };
   assert.equal(await new Client([gateway.url], access).result(`${name}.results`, job, options), 8);
+  assert.ok(Date.now() - began < 30_000);
 });
 
 test("a wait for a result learns of a cancellation from the job's status", async (context) => {

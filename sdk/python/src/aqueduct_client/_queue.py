@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import time
 from collections.abc import Iterable
 from datetime import timedelta
 from functools import partial
@@ -11,6 +12,7 @@ from typing_extensions import Unpack
 
 from . import _admin
 from ._admin import Backlog
+from ._errors import seconds
 from ._events import Accepted, EventOptions, NewEvent
 from ._handlers import Handlers
 from ._middleware import Middleware
@@ -80,7 +82,8 @@ class _Calls:
     async def _result(
         self, session: Session, job: Accepted | str, wait: float | timedelta | None
     ) -> Any:
-        read = partial(self._queued(session, job).result, self._results(), wait)
+        end = time.monotonic() + (0 if wait is None else seconds(wait))
+        read = partial(self._queued(session, job).result, self._results(), end)
         return await self._setup.use(session, read)
 
     async def _progress(self, session: Session, job: Accepted | str) -> Any:

@@ -2,11 +2,10 @@
 
 import time
 from dataclasses import dataclass
-from datetime import timedelta
 from typing import Any, Literal
 
 from . import _json, _status
-from ._errors import AqueductError, JobFailed, seconds
+from ._errors import AqueductError, JobFailed
 from ._events import Accepted, identifier
 from ._results import Awaited
 from ._rules import QUEUE_PROXY
@@ -57,8 +56,7 @@ class Queued:
             found.id, found.phase, found.seq, found.attempts, found.reason, progress, result
         )
 
-    async def result(self, results: str, wait: float | timedelta | None) -> Any:
-        end = time.monotonic() + (0 if wait is None else seconds(wait))
+    async def result(self, results: str, end: float) -> Any:
         found = await self._ask(results, end - time.monotonic())
         if found is None:
             return await self._awaited().result(results, end - time.monotonic())
