@@ -15,8 +15,8 @@ use crate::support::{connect, output};
 use crate::types::unstable::NodeTrouble;
 use crate::types::{advice, first_proxy_hint};
 use crate::wire::admin::{
-    Answer, ArchiveReport, Audit, ClusterStatus, KeyIndexBuild, StatusReport, StretchedTiming,
-    TroubledProxy,
+    Answer, ArchiveReport, Audit, ClusterStatus, KeyIndexBuild, Role, StatusReport,
+    StretchedTiming, TroubledProxy,
 };
 
 /// Refresh interval of `--watch`.
@@ -233,17 +233,22 @@ fn nodes(StatusReport { status, clocks, .. }: &StatusReport) -> String {
         "memory", "release", "clock",
     ]);
     for node in &status.nodes {
+        // A node that is down reports zeros for what is unknown.
+        let known = |figure: u64, show: fn(u64) -> String| match (node.role, figure) {
+            (Role::Down, 0) => "-".into(),
+            _ => show(figure),
+        };
         table.add_row(vec![
             node.id.to_string(),
             node.addr.clone(),
             node.role.to_string(),
             node.state.clone(),
-            node.applied.to_string(),
-            node.snapshot_index.to_string(),
-            output::bytes(node.log_bytes),
-            output::bytes(node.store_bytes),
-            output::bytes(node.free_bytes),
-            output::bytes(node.rss_bytes),
+            known(node.applied, |index| index.to_string()),
+            known(node.snapshot_index, |index| index.to_string()),
+            known(node.log_bytes, output::bytes),
+            known(node.store_bytes, output::bytes),
+            known(node.free_bytes, output::bytes),
+            known(node.rss_bytes, output::bytes),
             node.release.clone(),
             clocks.offset_ms(node.id).map(offset).unwrap_or_default(),
         ]);
