@@ -100,7 +100,10 @@ impl Pages {
 /// The failure of a command whose output has a gap.
 pub fn missing_events(channel: &Name, SeqRange { first, last }: SeqRange) -> Failure {
     Failure::from(anyhow::anyhow!("the output lacks events {first} to {last} of channel {channel}"))
-        .hint("they were damaged, or have left the history meanwhile; see docs/operate/damage.md")
+        .hint(
+            "this is its first gap. They were damaged, or have left the history meanwhile; \
+             see docs/operate/damage.md",
+        )
 }
 
 /// Warns that events were left out because they were given up.
