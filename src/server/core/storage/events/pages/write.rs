@@ -107,7 +107,12 @@ impl SnapshotWriter {
         spill.page(page).inspect(|written| self.add_page(written)).is_some()
     }
 
+    /// Its events are old by now, and should not displace newer ones from the page cache.
     fn add_page(&mut self, written: &WrittenPage) {
+        written
+            .parts
+            .iter()
+            .for_each(|part| self.store.disk().evict(&files::path(part.file.name())));
         self.pages.extend(written.parts.iter().map(|part| part.file.clone()));
         self.page_pins.extend(written.parts.iter().map(|part| part.pin.clone()));
     }
@@ -206,7 +211,7 @@ pub(super) fn write_draft(
     Segment::write(draft.store().disk(), draft.segment_name(), payloads)
 }
 
-/// Gives a draft its name as a page file. It is old data, which should not displace newer from the page cache.
+/// Gives a draft its name as a page file.
 pub(super) fn put_in_place(
     draft: &OrphanFiles,
     written: &str,
@@ -215,7 +220,6 @@ pub(super) fn put_in_place(
     let disk = draft.store().disk();
     let failed = StorageError::io(format!("writing {name}"));
     disk.rename(&files::path(written), &files::path(name)).map_err(failed)?;
-    disk.evict(&files::path(name));
     draft.forget_all();
     Ok(())
 }
