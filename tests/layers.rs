@@ -24,7 +24,7 @@ const LAYERS: &[&[&str]] = &[
     &["machine", "dispatch", "intake", "wire", "transport", "storage", "event_content"],
     &["clock", "keys", "erasure", "listing", "http_client"],
     &["consensus", "client", "access", "tls", "cron", "machine_pair"],
-    &["pager", "offline"],
+    &["pager", "offline", "oidc"],
     &["hosts", "delivery", "handover", "qos_warnings", "reports"],
     &["session", "interface", "actions", "waits"],
     &["relay", "agent", "bridge", "http", "webhook", "datagram"],

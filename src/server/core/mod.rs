@@ -12,6 +12,7 @@ pub(crate) mod erasure;
 pub mod keys;
 pub(crate) mod listing;
 pub mod offline;
+pub mod oidc;
 pub mod session;
 pub mod storage;
 pub mod system;
