@@ -64,6 +64,11 @@ pub fn console_modules() -> Option<PathBuf> {
     installed("console/node_modules")
 }
 
+/// The npm packages of `tests/issuers/provider.mjs`.
+pub fn issuer_modules() -> Option<PathBuf> {
+    installed("issuers/node_modules")
+}
+
 /// The npm packages that generate and check a TypeScript client.
 pub fn typescript_modules() -> Option<PathBuf> {
     installed("typescript/node_modules")
