@@ -25,6 +25,7 @@ mod event_type;
 mod forecast;
 mod host;
 mod id;
+mod identity;
 mod job;
 mod json_size;
 mod lease;
@@ -76,6 +77,7 @@ pub use id::{
     BridgeId, ChannelId, ClusterId, ConsumerIdentity, EntryId, GroupId, LaneId, NodeId, Opener,
     PayloadKey, ProxyId, Seq, Tenure, Timestamp,
 };
+pub use identity::Identity;
 pub use job::{
     EventIdentity, JobPage, JobQuery, JobReport, JobState, ProxyActivity, ProxyCondition,
 };

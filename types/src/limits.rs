@@ -66,8 +66,12 @@ pub const SCHEDULE_EXPRESSION_BYTES_MAX: usize = 512;
 pub const SCHEDULE_MISSED_MAX: u64 = 100_000;
 /// Access keys per user. One more is refused with `not_allowed`.
 pub const ACCESS_KEYS_PER_USER_MAX: usize = 8;
-/// The longest token in a handshake. A longer one is refused as malformed.
+/// The longest token of a node, a user or a member cluster. A longer one is refused.
 pub const TOKEN_BYTES_MAX: usize = 256;
+/// The longest JWT, and so the longest token in a handshake. A longer one is refused.
+pub const JWT_BYTES_MAX: usize = 16 << 10;
+/// The longest issuer, subject or name that logs and listings show for a JWT. A longer one is cut.
+pub const IDENTITY_TEXT_BYTES_MAX: usize = 512;
 /// The longest name that a client or node may give itself in a handshake. It appears only in logs.
 pub const PEER_NAME_BYTES_MAX: usize = 128;
 
@@ -229,6 +233,9 @@ pub const FORWARDED_PER_USER_MAX: usize = 64;
 /// Unknown tokens that a node has the leader verify at a time. Further ones are refused with
 /// `overloaded`.
 pub const VERIFICATIONS_MAX: usize = 64;
+/// The people and services with JWTs whom a node serves at a time. A further one is refused with
+/// `overloaded`.
+pub const IDENTITIES_MAX: usize = 65_536;
 /// Refusals that a node logs in a second. Further ones are only counted.
 pub const REFUSALS_LOGGED_MAX: u64 = 10;
 /// Changes of one user that a node logs in a second, after 50,000 at once. Further ones are only counted.
@@ -305,7 +312,7 @@ pub const EXEC_ENV_BYTES_MAX: usize = 96 << 10;
 // Implementers of the protocol: frames and sessions
 
 /// The largest frame body during the handshake. A larger one closes the connection.
-pub const HANDSHAKE_BYTES_MAX: usize = 4 << 10;
+pub const HANDSHAKE_BYTES_MAX: usize = 20 << 10;
 /// The largest frame body on a client connection: the largest event plus overhead. A larger
 /// announced length closes the connection before the body is read.
 pub const FRAME_BYTES_MAX: usize = EVENT_BYTES_CEILING + (64 << 10);

@@ -55,6 +55,9 @@ impl From<WireError> for Rejection {
                 Code::EventTooLarge,
                 "publish a reference to the data, or raise the nodes' event_bytes_max",
             ),
+            WireError::TooMany { kind: super::handshake::HELLO, .. } => {
+                (Code::BadRequest, "use a shorter one; a JWT gets shorter with fewer groups")
+            }
             WireError::TooLarge { .. } | WireError::TooMany { .. } => {
                 (Code::BadRequest, "split the message")
             }

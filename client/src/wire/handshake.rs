@@ -5,10 +5,13 @@
 //! two builds can at least report why they are incompatible.
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{Encoded, WireError, put_head, take_head, whole_head};
-use crate::types::{ClusterId, NodeId, Rejection, TokenDigest, debug_without_token, limits};
+use crate::types::{
+    ClusterId, Identity, Name, NodeId, Rejection, TokenDigest, debug_without_token, limits,
+};
 
 /// The newest protocol version that this build speaks.
 pub const PROTOCOL_VERSION: u16 = 19;
@@ -16,7 +19,7 @@ pub const PROTOCOL_VERSION: u16 = 19;
 pub const PROTOCOL_VERSION_MIN: u16 = 18;
 
 const MAGIC: [u8; 4] = *b"AQDT";
-const HELLO: u8 = 0x01;
+pub(super) const HELLO: u8 = 0x01;
 const WELCOME: u8 = 0x02;
 const REFUSED: u8 = 0x03;
 /// The length of the magic and the two versions.
@@ -54,7 +57,7 @@ pub struct Hello {
     pub node: Option<NodeId>,
     /// The calling node's incarnation, which changes when it restarts; 0 for clients.
     pub incarnation: u64,
-    /// The client or cluster token, of at most [`limits::TOKEN_BYTES_MAX`] bytes. May be empty.
+    /// The token or JWT, of at most [`limits::JWT_BYTES_MAX`] bytes. May be empty.
     pub token: String,
     /// The caller's name in logs, of at most [`limits::PEER_NAME_BYTES_MAX`] bytes.
     pub name: String,
@@ -65,6 +68,10 @@ pub struct Hello {
     /// On a relayed connection, where the client is. Encoded after `member`, if set.
     #[serde(skip)]
     pub origin: Option<ClientOrigin>,
+    /// On a relayed connection of a client with a JWT, whom `member` stands for. Encoded after `origin`,
+    /// if both are set.
+    #[serde(skip)]
+    pub signed_in: Option<SignedIn>,
     /// On a data connection, asks a follower to refuse with `no_leader` instead of relaying.
     /// Encoded after the other fields, if set.
     #[serde(skip)]
@@ -81,6 +88,7 @@ debug_without_token!(Hello {
     name,
     member,
     origin,
+    signed_in,
     leader_only
 });
 
@@ -99,6 +107,15 @@ impl ClientOrigin {
     pub fn new(addr: impl Into<String>, adapter: impl Into<String>) -> ClientOrigin {
         ClientOrigin { addr: addr.into(), adapter: adapter.into() }
     }
+}
+
+/// What a node has learned from a client's JWT.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SignedIn {
+    /// The user whose rights the client has.
+    pub user: Name,
+    /// Who the client is.
+    pub identity: Identity,
 }
 
 /// The answer to an accepted hello.
@@ -145,6 +162,7 @@ impl Hello {
             name: name.into(),
             member: None,
             origin: None,
+            signed_in: None,
             leader_only: false,
         }
     }
@@ -158,7 +176,11 @@ impl Hello {
         let bytes = put_head(bytes, self);
         let bytes = match (self.service, &self.origin) {
             (Service::RelayData | Service::RelayAdmin, Some(origin)) => {
-                put_head(bytes, &(self.member, origin))
+                let bytes = put_head(bytes, &(self.member, origin));
+                match &self.signed_in {
+                    Some(signed_in) => put_head(bytes, signed_in),
+                    None => bytes,
+                }
             }
             (Service::RelayData | Service::RelayAdmin, None) if self.member.is_some() => {
                 put_head(bytes, &self.member)
@@ -202,26 +224,47 @@ impl Hello {
         }
         // Newer versions may append fields that this build does not know.
         let (hello, used) = take_head::<Hello>(kind, rest)?;
-        let rest = &rest[used..];
+        let mut rest = &rest[used..];
         let leader_only = hello.service == Service::Data && rest.first() == Some(&1);
         let is_relayed = matches!(hello.service, Service::RelayData | Service::RelayAdmin);
-        let (mut member, mut origin) = (None, None);
-        if is_relayed && !rest.is_empty() {
-            let (digest, used) = take_head(kind, rest)?;
-            member = digest;
-            if used < rest.len() {
-                origin = Some(take_head(kind, &rest[used..])?.0);
+        if !is_relayed {
+            rest = &[];
+        }
+        let member = take_appended::<Option<TokenDigest>>(&mut rest)?.flatten();
+        let origin = take_appended(&mut rest)?;
+        let signed_in = take_appended::<SignedIn>(&mut rest)?;
+        if let Some(SignedIn { identity, .. }) = &signed_in {
+            for text in [&identity.issuer, &identity.sub, &identity.name] {
+                bounded(kind, "bytes of identity", text, limits::IDENTITY_TEXT_BYTES_MAX)?;
             }
         }
-        bounded(kind, "bytes of token", &hello.token, limits::TOKEN_BYTES_MAX)?;
+        bounded(kind, "bytes of token", &hello.token, limits::JWT_BYTES_MAX)?;
         bounded(kind, "bytes of name", &hello.name, limits::PEER_NAME_BYTES_MAX)?;
-        Ok(Hello { version_min: min, version_max: max, member, origin, leader_only, ..hello })
+        Ok(Hello {
+            version_min: min,
+            version_max: max,
+            member,
+            origin,
+            signed_in,
+            leader_only,
+            ..hello
+        })
     }
 
     /// The version to speak with this peer: the newest that both know.
     pub fn version(&self) -> u16 {
         common_version(self.version_min, self.version_max).unwrap_or(PROTOCOL_VERSION_MIN)
     }
+}
+
+/// Takes the next of the fields that follow a hello; `None` if no byte is left.
+fn take_appended<T: DeserializeOwned>(rest: &mut &[u8]) -> Result<Option<T>, WireError> {
+    if rest.is_empty() {
+        return Ok(None);
+    }
+    let (field, used) = take_head(HELLO, rest)?;
+    *rest = &rest[used..];
+    Ok(Some(field))
 }
 
 fn common_version(min: u16, max: u16) -> Option<u16> {

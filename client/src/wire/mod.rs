@@ -65,7 +65,8 @@ pub(crate) mod all {
     pub use super::deliver::{DeadLetter, Deliver, Delivery};
     pub use super::failures::{LeaseRule, SettleReported, Suspect};
     pub use super::handshake::{
-        ClientOrigin, Greeting, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Service, Welcome,
+        ClientOrigin, Greeting, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Service, SignedIn,
+        Welcome,
     };
     pub use super::leases::{
         Claim, Hangup, Held, LeaseTerms, PullLeased, PullNamed, SettleAndPull, TouchDelivery,

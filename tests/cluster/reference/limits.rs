@@ -103,6 +103,9 @@ fn the_page_of_limits_is_current() {
         [
             ACCESS_KEYS_PER_USER_MAX,
             TOKEN_BYTES_MAX,
+            JWT_BYTES_MAX,
+            IDENTITY_TEXT_BYTES_MAX,
+            IDENTITIES_MAX,
             SESSIONS_MAX,
             REQUESTS_BYTES_MAX,
             REQUESTS_BYTES_MIN,

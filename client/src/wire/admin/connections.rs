@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Name, NodeId};
+use crate::types::{Identity, Name, NodeId};
 
 /// The result of `connections`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +41,9 @@ pub struct ConnectionReport {
     pub id: String,
     /// The user: `root` for the client token, and the name of its admins for a member cluster.
     pub user: String,
+    /// Who acts as that user, if the client has presented a JWT.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Identity>,
     /// The name that the client gave itself. It may contain any characters.
     pub name: String,
     /// The client's own address, also if another node relays it.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::types::{ChannelSet, Name, ProxySet, Rights, Timestamp, User, UserRole};
+use crate::types::{ChannelSet, Identity, Name, ProxySet, Rights, Timestamp, User, UserRole};
 
 /// A user and its rights.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,12 +131,15 @@ pub struct CallerReport {
     pub kind: String,
     /// What the caller may do.
     pub rights: Rights,
+    /// Who acts as that user, if the caller has presented a JWT.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Identity>,
 }
 
 impl CallerReport {
     /// Creates a report.
     pub fn new(name: String, kind: String, rights: Rights) -> CallerReport {
-        CallerReport { name, kind, rights }
+        CallerReport { name, kind, rights, identity: None }
     }
 }
 

@@ -58,7 +58,7 @@ fn a_stranger_is_told_what_does_not_fit() {
     assert_eq!(Hello::decode(kind, parts.concat().into()).unwrap().version(), PROTOCOL_VERSION);
 
     for hello in [
-        Hello { token: "x".repeat(limits::TOKEN_BYTES_MAX + 1), ..Hello::new(Service::Data, "") },
+        Hello { token: "x".repeat(limits::JWT_BYTES_MAX + 1), ..Hello::new(Service::Data, "") },
         Hello::new(Service::Data, "x".repeat(limits::PEER_NAME_BYTES_MAX + 1)),
     ] {
         let (kind, parts) = hello.encode();

@@ -44,6 +44,37 @@ fn only_a_relay_says_who_and_where_its_client_is() {
 }
 
 #[test]
+fn only_a_relay_says_whom_a_jwt_stands_for() {
+    use crate::types::{Identity, Name, limits};
+
+    let long = "x".repeat(limits::IDENTITY_TEXT_BYTES_MAX);
+    let identity = Identity::new(&long, &long, &long);
+    let mut relayed = Hello {
+        member: Some(TokenDigest::of_new_user([7; 32]).1),
+        origin: Some(ClientOrigin::new("192.0.2.1:5", "tls")),
+        signed_in: Some(crate::wire::SignedIn { user: Name::new("ops").unwrap(), identity }),
+        ..Hello::new(Service::RelayAdmin, "node 2")
+    };
+    assert_eq!(back(relayed.encode(), Hello::decode), relayed);
+    let direct = Hello { service: Service::Admin, ..relayed.clone() };
+    assert_eq!(back(direct.encode(), Hello::decode), Hello::new(Service::Admin, "node 2"));
+
+    relayed.signed_in.as_mut().unwrap().identity.sub.push('x');
+    let (kind, parts) = relayed.encode();
+    assert!(Hello::decode(kind, parts.concat().into()).is_err());
+}
+
+#[test]
+fn a_hello_with_the_longest_jwt_fits_into_the_handshake() {
+    use crate::types::limits::{HANDSHAKE_BYTES_MAX, JWT_BYTES_MAX, PEER_NAME_BYTES_MAX};
+
+    let name = "n".repeat(PEER_NAME_BYTES_MAX);
+    let hello = Hello { token: "x".repeat(JWT_BYTES_MAX), ..Hello::new(Service::Data, name) };
+    assert!(hello.encode().1.concat().len() <= HANDSHAKE_BYTES_MAX);
+    assert_eq!(back(hello.encode(), Hello::decode), hello);
+}
+
+#[test]
 fn only_a_client_asks_for_the_leader_alone() {
     for (service, heard) in [(Service::Data, true), (Service::Admin, false)] {
         let hello = Hello { leader_only: true, ..Hello::new(service, "cli") };

@@ -133,6 +133,7 @@ impl<N: Net> Relay<N> {
             name: client.name.clone(),
             member: client.member,
             origin: origin.cloned(),
+            signed_in: client.signed_in.clone(),
             leader_only: false,
         };
         let failed = |why: String| no_leader(format!("{leader} cannot be reached: {why}"));
