@@ -103,7 +103,7 @@ pub use start::Start;
 pub use subscription::{FilterError, FilterErrors, Interest, OnFilterError, Subscription};
 pub use transaction::{Placement, TransactionItem};
 pub use user::{
-    ConsumeSet, ProxyPattern, ProxyPatternError, ProxySet, Right, Rights, User, UserRole,
+    ConsumeSet, ProxyPattern, ProxyPatternError, ProxySet, Right, Rights, User, UserRole, Validity,
 };
 pub use webhook::{
     Webhook, WebhookMode, WebhookSecret, WebhookSecretError, WebhookUrl, WebhookUrlError,

@@ -66,6 +66,10 @@ pub const SCHEDULE_EXPRESSION_BYTES_MAX: usize = 512;
 pub const SCHEDULE_MISSED_MAX: u64 = 100_000;
 /// Access keys per user. One more is refused with `not_allowed`.
 pub const ACCESS_KEYS_PER_USER_MAX: usize = 8;
+/// The shortest lifetime of a token or an access key that expires. A shorter one is refused with `bad_request`.
+pub const TOKEN_LIFETIME_MS_MIN: u64 = 1000;
+/// The longest such lifetime: 3,650 days. A longer one is refused with `bad_request`.
+pub const TOKEN_LIFETIME_MS_MAX: u64 = 3650 * 24 * 3_600_000;
 /// The longest token of a node, a user or a member cluster. A longer one is refused.
 pub const TOKEN_BYTES_MAX: usize = 256;
 /// The longest JWT, and so the longest token in a handshake. A longer one is refused.

@@ -147,6 +147,25 @@ impl Rights {
     }
 }
 
+/// How long a user's new token works.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Validity {
+    /// Until it is replaced.
+    Unlimited,
+    /// For this many milliseconds.
+    ExpiresInMs(u64),
+    /// Not at all. Nobody keeps the token, whose digest only tells a repeated request from a new one.
+    NoToken,
+}
+
+impl Validity {
+    /// That of a token which expires in so many milliseconds, or never.
+    pub fn of(expires_in_ms: Option<u64>) -> Validity {
+        expires_in_ms.map_or(Validity::Unlimited, Validity::ExpiresInMs)
+    }
+}
+
 /// A user as the cluster stores it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -179,7 +198,7 @@ impl User {
         digest.finalize().iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte))
     }
 
-    /// Whether this token is the user's at the time `now`.
+    /// Whether this token is the user's at the time `now`. It may have expired all the same.
     pub fn has_token(&self, token: &TokenDigest, now: Timestamp) -> bool {
         self.token == *token
             || self.previous.is_some_and(|(old, until)| old == *token && now < until)

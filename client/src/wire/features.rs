@@ -16,6 +16,8 @@ pub const FINISH_UPGRADE: Feature = Feature::new(19);
 pub const BRIDGES_IN_STEPS: Feature = Feature::new(19);
 /// The admin operation `node_log`.
 pub const NODE_LOG: Feature = Feature::new(19);
+/// Tokens and access keys that expire, and users without a token. An older node would ignore those arguments.
+pub const TOKEN_EXPIRY: Feature = Feature::new(19);
 /// Clients may present JWTs. Any node may come to lead, so all must read the identity in a relayed hello.
 pub const JWTS: Feature = Feature::new(19);
 

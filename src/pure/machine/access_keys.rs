@@ -29,14 +29,19 @@ impl fmt::Debug for KeyRecord {
 #[derive(Debug, Clone, Default)]
 pub(super) struct AccessKeys {
     by_id: BTreeMap<String, Arc<KeyRecord>>,
-    /// The user of each key's token; derived.
-    by_token: BTreeMap<TokenDigest, Name>,
+    /// Derived.
+    by_token: BTreeMap<TokenDigest, Arc<KeyRecord>>,
 }
 
 impl AccessKeys {
+    pub fn has(&self, id: &str) -> bool {
+        self.by_id.contains_key(id)
+    }
+
     pub fn put(&mut self, record: KeyRecord) {
-        self.by_token.extend(TokenDigest::of_user(&record.token).zip(Some(record.user.clone())));
-        self.by_id.insert(record.key.access_key_id.clone(), Arc::new(record));
+        let record = Arc::new(record);
+        self.by_token.extend(TokenDigest::of_user(&record.token).zip(Some(record.clone())));
+        self.by_id.insert(record.key.access_key_id.clone(), record);
     }
 
     /// Removes the keys that the predicate selects.
@@ -60,6 +65,10 @@ impl Machine {
 
     /// The user of the access key whose token has this digest.
     pub fn user_by_key_token(&self, token: &TokenDigest) -> Option<&Arc<User>> {
-        self.user(self.access_keys.by_token.get(token)?)
+        self.user(&self.key_by_token(token)?.user)
+    }
+
+    pub(super) fn key_by_token(&self, token: &TokenDigest) -> Option<&Arc<KeyRecord>> {
+        self.access_keys.by_token.get(token)
     }
 }

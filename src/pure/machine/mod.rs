@@ -76,6 +76,7 @@ mod hold;
 mod hosts;
 mod lane;
 mod level;
+mod lifetimes;
 mod old_rules;
 mod proxy;
 mod quotas;
@@ -139,6 +140,7 @@ pub use hosts::{Host, HostHealth};
 pub use lane::Lane;
 pub use level::ProtocolLevel;
 #[cfg(feature = "planted-bugs")]
+pub use lifetimes::Expiry;
 pub use old_rules::{OldRule, SWITCHED_OFF};
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;

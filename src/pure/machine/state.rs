@@ -7,6 +7,7 @@ use super::access_keys::AccessKeys;
 use super::capacity::LaneCounts;
 use super::cron::Schedules;
 use super::federation::members::MemberExtras;
+use super::lifetimes::Lifetimes;
 use super::quotas::{QuotaAccounts, QuotaSpecs};
 use super::rejections::{channel_full, keeps_no_last_events, no_such_channel, unknown_lane};
 use super::state_hash::{self, HashKind};
@@ -35,6 +36,7 @@ pub struct Machine {
     pub(super) lanes: BTreeMap<LaneId, Arc<Lane>>,
     pub(super) users: Arc<Users>,
     pub(super) access_keys: Arc<AccessKeys>,
+    pub(super) lifetimes: Arc<Lifetimes>,
     pub(super) transaction_ids: TransactionIds,
     /// The hosts with an agent.
     pub(super) hosts: Arc<BTreeMap<Name, Host>>,
@@ -110,6 +112,7 @@ impl Machine {
             lanes: BTreeMap::new(),
             users: Arc::default(),
             access_keys: Arc::default(),
+            lifetimes: Arc::default(),
             transaction_ids: TransactionIds::default(),
             hosts: Arc::default(),
             webhooks: BTreeMap::new(),
@@ -285,8 +288,8 @@ impl Machine {
         self.users.iter()
     }
 
-    /// The user whose current or previous token has this digest. [`User::has_token`] tells whether
-    /// a previous token still works.
+    /// The user whose current or previous token has this digest. [`Machine::user_of_valid_token`] tells
+    /// whether it still works.
     pub fn user_by_token(&self, token: &TokenDigest) -> Option<&Arc<User>> {
         self.users.by_token(token)
     }
@@ -384,6 +387,7 @@ impl Machine {
             .chain(lanes)
             .chain(users)
             .chain(keys)
+            .chain(self.lifetimes.terms())
             .chain(self.transaction_ids.terms())
             .chain(hosts)
             .chain(webhooks)

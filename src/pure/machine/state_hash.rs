@@ -90,6 +90,8 @@ pub(super) enum HashKind {
     FinishedSubject = 126,
     IdTakers = 127,
     ClusterHold = 135,
+    TokenLifetime = 140,
+    KeyLifetime = 141,
 }
 
 /// The most words in a numeric term.

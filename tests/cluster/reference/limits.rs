@@ -102,6 +102,8 @@ fn the_page_of_limits_is_current() {
         common,
         [
             ACCESS_KEYS_PER_USER_MAX,
+            TOKEN_LIFETIME_MS_MIN,
+            TOKEN_LIFETIME_MS_MAX,
             TOKEN_BYTES_MAX,
             JWT_BYTES_MAX,
             IDENTITY_TEXT_BYTES_MAX,

@@ -7,7 +7,9 @@ use std::time::Duration;
 use super::call::request;
 use super::{AdminClient, AdminError};
 use crate::transport::Net;
-use crate::types::{AccessKey, Code, Name, Rejection, Rights, TokenDigest, debug_without_token};
+use crate::types::{
+    AccessKey, Code, Name, Rejection, Rights, TokenDigest, Validity, debug_without_token,
+};
 use crate::wire::admin::{AccessKeyReport, Answer, UserReport};
 
 /// The operating system's source of random bytes.
@@ -29,8 +31,28 @@ impl<N: Net> AdminClient<N> {
     /// Adds a user with a new random token. Only the token's digest is sent. If the result is
     /// [`AdminError::Unknown`] and the user exists, [`Self::rotate_user`] gives it a known token.
     pub async fn add_user(&self, name: &Name, rights: &Rights) -> Result<IssuedToken, AdminError> {
-        let (token, digest) = new_token()?;
-        Ok(IssuedToken { token, user: self.add_user_with_digest(name, rights, digest).await? })
+        self.add_user_with_expiry(name, rights, None).await
+    }
+
+    /// Like [`Self::add_user`], with a token that expires in so many milliseconds, or never.
+    pub async fn add_user_with_expiry(
+        &self,
+        name: &Name,
+        rights: &Rights,
+        expires_in_ms: Option<u64>,
+    ) -> Result<IssuedToken, AdminError> {
+        let ((token, digest), validity) = (new_token()?, expires_in_ms.map(Validity::ExpiresInMs));
+        let user = self.add_user_with_validity(name, rights, digest, validity).await?;
+        Ok(IssuedToken { token, user })
+    }
+
+    /// Adds a user that only sign-in rules and access keys lead to.
+    pub async fn add_user_without_token(
+        &self,
+        name: &Name,
+        rights: &Rights,
+    ) -> Result<Answer<UserReport>, AdminError> {
+        self.add_user_with_validity(name, rights, new_token()?.1, Some(Validity::NoToken)).await
     }
 
     /// Adds a user whose token the caller has made with [`TokenDigest::of_new_user`]. A repeat with
@@ -41,11 +63,23 @@ impl<N: Net> AdminClient<N> {
         rights: &Rights,
         token: TokenDigest,
     ) -> Result<Answer<UserReport>, AdminError> {
-        request!(self, AddUser { name: name.clone(), rights: rights.clone(), token })
+        self.add_user_with_validity(name, rights, token, None).await
     }
 
-    /// Gives a user a new random token. Its current token keeps working for `overlap`, and the one
-    /// before that stops at once.
+    /// What all ways to add a user send.
+    #[doc(hidden)]
+    pub async fn add_user_with_validity(
+        &self,
+        name: &Name,
+        rights: &Rights,
+        token: TokenDigest,
+        validity: Option<Validity>,
+    ) -> Result<Answer<UserReport>, AdminError> {
+        request!(self, AddUser { name: name.clone(), rights: rights.clone(), token, validity })
+    }
+
+    /// Gives a user a new random token, with the lifetime of its current one. That keeps working for
+    /// `overlap`, unless it expires sooner, and the one before it stops at once.
     pub async fn rotate_user(
         &self,
         name: &Name,
@@ -53,6 +87,27 @@ impl<N: Net> AdminClient<N> {
     ) -> Result<IssuedToken, AdminError> {
         let (token, digest) = new_token()?;
         Ok(IssuedToken { token, user: self.rotate_user_with_digest(name, overlap, digest).await? })
+    }
+
+    /// Like [`Self::rotate_user`], with a token that expires in so many milliseconds, or never.
+    pub async fn rotate_user_with_expiry(
+        &self,
+        name: &Name,
+        overlap: Duration,
+        expires_in_ms: Option<u64>,
+    ) -> Result<IssuedToken, AdminError> {
+        let ((token, digest), validity) = (new_token()?, Some(Validity::of(expires_in_ms)));
+        let user = self.rotate_user_with_validity(name, overlap, digest, validity).await?;
+        Ok(IssuedToken { token, user })
+    }
+
+    /// Takes a user's token away after `overlap`, and gives it no other.
+    pub async fn remove_user_token(
+        &self,
+        name: &Name,
+        overlap: Duration,
+    ) -> Result<Answer<UserReport>, AdminError> {
+        self.rotate_user_with_validity(name, overlap, new_token()?.1, Some(Validity::NoToken)).await
     }
 
     /// Like [`Self::rotate_user`], with a token that the caller has made with
@@ -63,8 +118,20 @@ impl<N: Net> AdminClient<N> {
         overlap: Duration,
         token: TokenDigest,
     ) -> Result<Answer<UserReport>, AdminError> {
+        self.rotate_user_with_validity(name, overlap, token, None).await
+    }
+
+    /// What all ways to replace a token send.
+    #[doc(hidden)]
+    pub async fn rotate_user_with_validity(
+        &self,
+        name: &Name,
+        overlap: Duration,
+        token: TokenDigest,
+        validity: Option<Validity>,
+    ) -> Result<Answer<UserReport>, AdminError> {
         let overlap_ms = u64::try_from(overlap.as_millis()).unwrap_or(u64::MAX);
-        request!(self, RotateUser { name: name.clone(), token, overlap_ms })
+        request!(self, RotateUser { name: name.clone(), token, overlap_ms, validity })
     }
 
     /// Gives a user a new random access key, for the clients of Amazon SQS. No operation shows its secret
@@ -73,8 +140,18 @@ impl<N: Net> AdminClient<N> {
         &self,
         name: &Name,
     ) -> Result<(AccessKey, Answer<AccessKeyReport>), AdminError> {
+        self.add_access_key_with_expiry(name, None).await
+    }
+
+    /// Like [`Self::add_access_key`], with a key that expires in so many milliseconds, or never.
+    pub async fn add_access_key_with_expiry(
+        &self,
+        name: &Name,
+        expires_in_ms: Option<u64>,
+    ) -> Result<(AccessKey, Answer<AccessKeyReport>), AdminError> {
         let key = AccessKey::of_random(random_bytes()?);
-        let report = request!(self, AddAccessKey { name: name.clone(), key: key.clone() })?;
+        let report =
+            request!(self, AddAccessKey { name: name.clone(), key: key.clone(), expires_in_ms })?;
         Ok((key, report))
     }
 }

@@ -377,10 +377,12 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Adds a user whose token has this digest. A repeat with the same digest succeeds.
-    priv fn add_user(name: Name, rights: Rights, token: TokenDigest) -> Answer<UserReport> = AddUser {
-        kind: Idempotent, on: Leader, needs: Operator, record: defined(User, "created", None, name), outcome: None,
-        draft: None,
-        handler: call.changed(admin.add_user(name, rights, token).await)
+    priv fn add_user(name: Name, rights: Rights, token: TokenDigest, validity: Option<Validity>)
+        -> Answer<UserReport> = AddUser {
+        kind: Idempotent, on: Leader,
+        since: validity.map(|_| ($crate::wire::features::TOKEN_EXPIRY, "a user with an expiry or without a token")),
+        needs: Operator, record: defined(User, "created", None, name), outcome: None, draft: None,
+        handler: call.changed(admin.add_user(name, rights, token, validity).await)
     }
 
     /// Changes a user's rights. If they become narrower, the user's connections are closed.
@@ -391,11 +393,13 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Gives a user a new token. The old one keeps working for `overlap_ms`. A repeat with the same
-    /// digest changes nothing.
-    priv fn rotate_user(name: Name, token: TokenDigest, overlap_ms: u64) -> Answer<UserReport> = RotateUser {
-        kind: Idempotent, on: Leader, needs: Operator, record: defined(User, "changed", None, name), outcome: None,
-        draft: None,
-        handler: call.changed(admin.rotate_user(name, token, overlap_ms).await)
+    /// digest changes nothing. Without `validity`, the new token gets the lifetime of the old one.
+    priv fn rotate_user(name: Name, token: TokenDigest, overlap_ms: u64, validity: Option<Validity>)
+        -> Answer<UserReport> = RotateUser {
+        kind: Idempotent, on: Leader,
+        since: validity.map(|_| ($crate::wire::features::TOKEN_EXPIRY, "a user with an expiry or without a token")),
+        needs: Operator, record: defined(User, "changed", None, name), outcome: None, draft: None,
+        handler: call.changed(admin.rotate_user(name, token, overlap_ms, validity).await)
     }
 
     /// Removes a user, which revokes its tokens, and returns its last report.
@@ -584,10 +588,12 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     }
 
     /// Gives a user an access key. A repeat with the same key succeeds.
-    priv fn add_access_key(name: Name, key: AccessKey) -> Answer<AccessKeyReport> = AddAccessKey {
-        kind: Idempotent, on: Leader, needs: Operator, record: defined(User, "changed", None, name), outcome: None,
-        draft: None,
-        handler: call.changed(admin.add_access_key(name, key).await)
+    priv fn add_access_key(name: Name, key: AccessKey, expires_in_ms: Option<u64>)
+        -> Answer<AccessKeyReport> = AddAccessKey {
+        kind: Idempotent, on: Leader,
+        since: expires_in_ms.map(|_| ($crate::wire::features::TOKEN_EXPIRY, "an access key that expires")),
+        needs: Operator, record: defined(User, "changed", None, name), outcome: None, draft: None,
+        handler: call.changed(admin.add_access_key(name, key, expires_in_ms).await)
     }
 
     /// Lists the access keys of one user, or of all.

@@ -11,6 +11,7 @@ use crate::types::{
     AccessKey, BridgeSpec, BridgeUpdate, ClusterId, Code, Forecast, HostLoad, JobPage, JobQuery,
     LaneId, MoveSpec, MoveTask, Name, NodeId, Provenances, ProxyUpdate, QueueName, QuotaSpec,
     Rejection, Rights, Seq, SeqRanges, Side, Start, Subscription, TokenDigest, TypePattern,
+    Validity,
 };
 use crate::wire::features::Feature;
 

@@ -16,16 +16,26 @@ pub struct UserReport {
     /// While the token before the last rotation still works: the time at which it stops, in
     /// milliseconds since the Unix epoch.
     pub previous_token_until_ms: Option<u64>,
+    /// When its token expires or has expired, in milliseconds since the Unix epoch.
+    pub expires_ms: Option<u64>,
+    /// The lifetime that its token was given, which a rotation gives to the next one too.
+    pub lifetime_ms: Option<u64>,
+    /// Whether it has no token of its own, and so is only for sign-in rules and access keys.
+    #[serde(default)]
+    pub no_token: bool,
 }
 
 impl UserReport {
-    /// Describes a user at the time `now`.
+    /// Describes a user at the time `now`, as one whose token does not expire.
     pub fn new(user: &User, now: Timestamp) -> UserReport {
         let until = user.previous.map(|(_, until)| until).filter(|until| now < *until);
         UserReport {
             name: user.name.clone(),
             rights: user.rights.clone(),
             previous_token_until_ms: until.map(|until| until.millis_since(Timestamp(0))),
+            expires_ms: None,
+            lifetime_ms: None,
+            no_token: false,
         }
     }
 }
@@ -57,12 +67,15 @@ pub struct AccessKeyReport {
     pub user: Name,
     /// When it was added, in milliseconds since the Unix epoch.
     pub created_ms: u64,
+    /// When it expires or has expired, in milliseconds since the Unix epoch.
+    pub expires_ms: Option<u64>,
 }
 
 impl AccessKeyReport {
-    /// Creates a report.
+    /// Creates the report of a key that does not expire.
     pub fn new(access_key_id: String, user: Name, created: Timestamp) -> AccessKeyReport {
-        AccessKeyReport { access_key_id, user, created_ms: created.millis_since(Timestamp(0)) }
+        let created_ms = created.millis_since(Timestamp(0));
+        AccessKeyReport { access_key_id, user, created_ms, expires_ms: None }
     }
 }
 

@@ -35,9 +35,12 @@ pub fn of(change: &Change, secrets: &Secrets) -> Vec<Request> {
         (Some(Definition::User(_)), Definition::User(new)) => {
             Request::ChangeUser { name, change: delta::user(new) }
         }
-        (_, Definition::User(rights)) => {
-            Request::AddUser { name, rights: rights.clone(), token: secrets.digests[key] }
-        }
+        (_, Definition::User(rights)) => Request::AddUser {
+            name,
+            rights: rights.clone(),
+            token: secrets.digests[key],
+            validity: None,
+        },
         (Some(Definition::Bridge(old)), Definition::Bridge(new)) => {
             Request::UpdateBridge { name, update: delta::bridge(old, new), accepted: None }
         }

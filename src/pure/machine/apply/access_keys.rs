@@ -3,15 +3,21 @@
 use std::sync::Arc;
 
 use super::step::Answer;
+use crate::machine::lifetimes::check_validity;
 use crate::machine::rejections::{unknown_access_key, unknown_user};
 use crate::machine::{KeyRecord, Machine, Reply};
 use crate::types::limits::ACCESS_KEYS_PER_USER_MAX;
-use crate::types::{Code, Rejection, TokenDigest, advice};
+use crate::types::{Code, Rejection, TokenDigest, Validity, advice};
 
 crate::machine::commands! { |machine, place|
     AddAccessKey(record) => {
-        run: machine.add_access_key(record),
+        run: machine.add_access_key(record, Validity::Unlimited),
         since: 14, size: Small, page: None, protection: Ok(()), removes: None,
+        stores: [Credentials(record.key.secret_access_key, record.token)], best_effort: None,
+    }
+    AddExpiringAccessKey { record, expires_in_ms } => {
+        run: machine.add_access_key(record, Validity::ExpiresInMs(*expires_in_ms)),
+        since: 19, size: Small, page: None, protection: Ok(()), removes: None,
         stores: [Credentials(record.key.secret_access_key, record.token)], best_effort: None,
     }
     RemoveAccessKey { id } => {
@@ -21,7 +27,7 @@ crate::machine::commands! { |machine, place|
 }
 
 impl Machine {
-    fn add_access_key(&mut self, record: &KeyRecord) -> Answer {
+    fn add_access_key(&mut self, record: &KeyRecord, validity: Validity) -> Answer {
         let KeyRecord { user, key, token, .. } = record;
         self.user(user).ok_or_else(|| unknown_user(user))?;
         let known = self.access_key(&key.access_key_id);
@@ -29,6 +35,7 @@ impl Machine {
         if known.is_some_and(|known| known.user == *user && known.key == *key) {
             return Ok(Reply::Done);
         }
+        check_validity(validity)?;
         let token = TokenDigest::of_user(token).filter(|_| known.is_none() && key.is_well_formed());
         self.check_token_is_unused(&token.ok_or_else(|| {
             Rejection::new(Code::BadRequest, "the access key is malformed, or its id is taken")
@@ -42,12 +49,14 @@ impl Machine {
                 .hint(concat!("remove one with ", advice!(user_key_rm))));
         }
         Arc::make_mut(&mut self.access_keys).put(record.clone());
+        self.begin_key_lifetime(&key.access_key_id, validity);
         Ok(Reply::Done)
     }
 
     fn remove_access_key(&mut self, id: &str) -> Answer {
         self.access_key(id).ok_or_else(unknown_access_key)?;
         Arc::make_mut(&mut self.access_keys).remove(|record| record.key.access_key_id == id);
+        self.prune_lifetimes();
         Ok(Reply::Done)
     }
 }

@@ -5,18 +5,20 @@ use std::sync::Arc;
 use super::step::Answer;
 use super::system;
 use crate::machine::capacity::commonest_prefix;
+use crate::machine::lifetimes::check_validity;
 use crate::machine::rejections::unknown_user;
 use crate::machine::{
     LaterRightsChange, Machine, Reply, RightsChange, TOKEN_OVERLAP_MS_MAX, USER_PATTERNS_MAX,
     USERS_MAX,
 };
 use crate::types::{
-    Cause, ChannelSet, Code, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User, advice,
+    Cause, ChannelSet, Code, Name, Rejection, Right, Rights, Timestamp, TokenDigest, User,
+    Validity, advice,
 };
 
 crate::machine::commands! { |machine, place|
     AddUser { name, rights, token } => {
-        run: machine.add_user(name, rights, *token),
+        run: machine.add_user(name, rights, *token, Validity::Unlimited),
         since: since_of_rights(rights), size: Small, page: None, protection: system::check_name(name), removes: None,
         stores: [Credentials(*token)], best_effort: None,
     }
@@ -26,7 +28,7 @@ crate::machine::commands! { |machine, place|
         stores: [], best_effort: None,
     }
     RotateUser { name, token, overlap_ms } => {
-        run: machine.rotate_user(name, *token, *overlap_ms),
+        run: machine.rotate_user(name, *token, *overlap_ms, machine.inherited_validity(name)),
         since: 13, size: Small, page: None, protection: Ok(()), removes: None, stores: [Credentials(*token)],
         best_effort: None,
     }
@@ -64,10 +66,26 @@ crate::machine::commands! { |machine, place|
         since: 18, size: Small, page: None, protection: Ok(()), removes: Some(("user set", Removed::Rights(name))),
         stores: [], best_effort: None,
     }
+    AddUserWithValidity { name, rights, token, validity } => {
+        run: machine.add_user(name, rights, *token, *validity),
+        since: 19, size: Small, page: None, protection: system::check_name(name), removes: None,
+        stores: [Credentials(*token)], best_effort: None,
+    }
+    RotateUserWithValidity { name, token, overlap_ms, validity } => {
+        run: machine.rotate_user(name, *token, *overlap_ms, *validity),
+        since: 19, size: Small, page: None, protection: Ok(()), removes: None, stores: [Credentials(*token)],
+        best_effort: None,
+    }
 }
 
 impl Machine {
-    fn add_user(&mut self, name: &Name, rights: &Rights, token: TokenDigest) -> Answer {
+    fn add_user(
+        &mut self,
+        name: &Name,
+        rights: &Rights,
+        token: TokenDigest,
+        validity: Validity,
+    ) -> Answer {
         check_name(name)?;
         match self.user(name) {
             // The client repeats its request if the answer is lost.
@@ -76,6 +94,7 @@ impl Machine {
             None => {}
         }
         check_rights(name, rights)?;
+        check_validity(validity)?;
         self.check_token_is_unused(&token)?;
         if self.users.iter().len() >= USERS_MAX {
             let most = commonest_prefix(self.users().map(|user| &user.name));
@@ -83,6 +102,7 @@ impl Machine {
             return Err(Rejection::new(Code::NotAllowed, message)
                 .hint(concat!("remove one with ", advice!(user_rm))));
         }
+        self.begin_token_lifetime(name, validity);
         self.put_user(User::new(name.clone(), rights.clone(), token))
     }
 
@@ -102,16 +122,32 @@ impl Machine {
         self.put_user(user)
     }
 
-    fn rotate_user(&mut self, name: &Name, token: TokenDigest, overlap_ms: u64) -> Answer {
+    /// A routine rotation must not turn a token that expires into one that does not.
+    fn inherited_validity(&self, name: &Name) -> Validity {
+        match self.token_validity(name) {
+            Validity::NoToken => Validity::Unlimited,
+            validity => validity,
+        }
+    }
+
+    fn rotate_user(
+        &mut self,
+        name: &Name,
+        token: TokenDigest,
+        overlap_ms: u64,
+        validity: Validity,
+    ) -> Answer {
         let mut user = self.copy_of_user(name)?;
         // A repeated request must not end or extend the overlap.
         if user.token == token {
             return Ok(Reply::Done);
         }
         check_overlap(&format!("user '{name}'"), overlap_ms)?;
+        check_validity(validity)?;
         self.check_token_is_unused(&token)?;
-        user.previous = (overlap_ms > 0).then(|| (user.token, self.stamp.plus_millis(overlap_ms)));
+        user.previous = self.overlap_end(name, overlap_ms).map(|until| (user.token, until));
         user.token = token;
+        self.begin_token_lifetime(name, validity);
         self.put_user(user)
     }
 
@@ -121,6 +157,7 @@ impl Machine {
         self.user(name).ok_or_else(|| unknown_user(name))?;
         Arc::make_mut(&mut self.users).remove(name);
         Arc::make_mut(&mut self.access_keys).remove(|key| key.user == *name);
+        self.prune_lifetimes();
         Ok(Reply::Done)
     }
 

@@ -25,7 +25,7 @@ use crate::types::{
     BridgeId, BridgeSpec, BridgeUpdate, ChannelId, ChannelSet, ClusterId, ConsumerIdentity, Delay,
     LaneId, MemberCluster, MoveSpec, Name, NodeId, Opener, PinnedClusters, ProxyId, ProxySet,
     ProxyUpdate, Qos, QosChange, QosSetting, QuotaSpec, Rights, Seq, SeqRange, SeqRanges, Side,
-    Start, Subscription, Tenure, Timestamp, TokenDigest, TypePattern, Webhook,
+    Start, Subscription, Tenure, Timestamp, TokenDigest, TypePattern, Validity, Webhook,
 };
 
 /// The content of one log entry: commands of many sources under one stamp and tenure.
@@ -632,6 +632,25 @@ pub enum Command {
     },
     /// Begins an erasure, and fences the rescues in the channels that it searches.
     NoteErasure(Box<super::ErasureNote>),
+    /// Like `AddUser`, with a token that expires or is void.
+    AddUserWithValidity {
+        name: Name,
+        rights: Box<Rights>,
+        token: TokenDigest,
+        validity: Validity,
+    },
+    /// Like `RotateUser`, where the new token does not get the lifetime of the old one.
+    RotateUserWithValidity {
+        name: Name,
+        token: TokenDigest,
+        overlap_ms: u64,
+        validity: Validity,
+    },
+    /// Like `AddAccessKey`, with a key that expires.
+    AddExpiringAccessKey {
+        record: Box<KeyRecord>,
+        expires_in_ms: u64,
+    },
 }
 }
 

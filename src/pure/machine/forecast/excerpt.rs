@@ -149,6 +149,7 @@ impl Machine {
             last_id: self.last_id,
             users: self.users.clone(),
             access_keys: self.access_keys.clone(),
+            lifetimes: self.lifetimes.clone(),
             hosts: self.hosts.clone(),
             schedules: self.schedules.clone(),
             quota_specs: self.quota_specs.clone(),

@@ -380,4 +380,11 @@ pub(super) const SECTIONS: &[Section] = &[
         write: |machine, out| put(out, &machine.erasures),
         read: |machine, rest| take(rest).map(|read| machine.erasures = read),
     },
+    // The lifetimes of tokens and access keys, and the users without a token.
+    Section {
+        version: 47,
+        is_needed: |machine| !machine.lifetimes.is_empty(),
+        write: |machine, out| put(out, &*machine.lifetimes),
+        read: |machine, rest| take(rest).map(|read| machine.lifetimes = Arc::new(read)),
+    },
 ];

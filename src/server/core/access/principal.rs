@@ -29,8 +29,7 @@ pub enum Principal {
 impl Principal {
     /// The user or member cluster whose token has this digest at the time `now`.
     pub fn of_token(machine: &Machine, token: &TokenDigest, now: Timestamp) -> Option<Principal> {
-        let user = machine.user_by_token(token).filter(|user| user.has_token(token, now));
-        let user = user.or_else(|| machine.user_by_key_token(token));
+        let user = machine.user_of_valid_token(token, now);
         let member = || machine.member_by_token(token, now).cloned().map(Principal::Cluster);
         user.cloned().map(Principal::User).or_else(member)
     }

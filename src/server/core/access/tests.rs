@@ -105,7 +105,12 @@ fn the_log_shows_names_and_no_secret() {
     for (request, shown) in [
         (Request::DefineBridge { name: name("hq"), wish }, "DefineBridge name=hq"),
         (
-            Request::RotateUser { name: name("a"), token: token("a"), overlap_ms: 5 },
+            Request::RotateUser {
+                name: name("a"),
+                token: token("a"),
+                overlap_ms: 5,
+                validity: None,
+            },
             "RotateUser name=a overlap_ms=5",
         ),
         (Request::Leave {}, "Leave"),

@@ -2,8 +2,8 @@
 
 use super::context::{AdminContext, after_change};
 use crate::core::access::random_bytes;
-use crate::core::machine::{Calendar, Command, KeyRecord, unknown_access_key, unknown_user};
-use crate::types::{AccessKey, Name, Rejection, TokenDigest};
+use crate::core::machine::{Command, KeyRecord, Machine, unknown_access_key, unknown_user};
+use crate::types::{AccessKey, Name, Rejection, Timestamp, TokenDigest};
 use crate::wire::admin::{AccessKeyList, AccessKeyReport};
 
 impl AdminContext {
@@ -12,10 +12,15 @@ impl AdminContext {
         &self,
         user: Name,
         key: AccessKey,
+        expires_in_ms: Option<u64>,
     ) -> Result<AccessKeyReport, Rejection> {
         let (id, created) = (key.access_key_id.clone(), self.replica().now());
         let (token, _) = TokenDigest::of_new_user(random_bytes()?);
-        let command = Command::AddAccessKey(Box::new(KeyRecord { user, key, token, created }));
+        let record = Box::new(KeyRecord { user, key, token, created });
+        let command = match expires_in_ms {
+            None => Command::AddAccessKey(record),
+            Some(expires_in_ms) => Command::AddExpiringAccessKey { record, expires_in_ms },
+        };
         self.execute(command).await?;
         self.access_key(&id).map_err(after_change)
     }
@@ -29,7 +34,7 @@ impl AdminContext {
             let mut list = AccessKeyList::default();
             let keys =
                 machine.access_keys().filter(|key| user.is_none_or(|user| key.user == *user));
-            list.keys.extend(keys.map(|key| report(key, &machine.calendar())));
+            list.keys.extend(keys.map(|key| report(machine, key)));
             list.keys.sort_by(|a, b| (&a.user, a.created_ms).cmp(&(&b.user, b.created_ms)));
             Ok(list)
         })
@@ -51,17 +56,15 @@ impl AdminContext {
     }
 
     fn access_key(&self, id: &str) -> Result<AccessKeyReport, Rejection> {
-        let found = self
-            .replica()
-            .read(|machine| machine.access_key(id).map(|key| report(key, &machine.calendar())));
+        let found =
+            self.replica().read(|machine| machine.access_key(id).map(|key| report(machine, key)));
         found.ok_or_else(unknown_access_key)
     }
 }
 
-fn report(record: &KeyRecord, calendar: &Calendar) -> AccessKeyReport {
-    AccessKeyReport::new(
-        record.key.access_key_id.clone(),
-        record.user.clone(),
-        calendar.date(record.created),
-    )
+fn report(machine: &Machine, record: &KeyRecord) -> AccessKeyReport {
+    let (id, created) = (&record.key.access_key_id, machine.calendar().date(record.created));
+    let mut report = AccessKeyReport::new(id.clone(), record.user.clone(), created);
+    report.expires_ms = machine.key_expiry(id).map(|date| date.millis_since(Timestamp(0)));
+    report
 }

@@ -8,7 +8,9 @@ use crate::core::machine::{
     Command, LaneTarget, LaterRightsChange, Machine, RightsChange, WebhookUpdate, unknown_user,
 };
 use crate::support::env::Runtime;
-use crate::types::{Cause, Code, Name, Opener, Rejection, Rights, TokenDigest, User};
+use crate::types::{
+    Cause, Code, Name, Opener, Rejection, Rights, Timestamp, TokenDigest, User, Validity,
+};
 use crate::wire::admin::{UserChange, UserList, UserReport};
 
 /// How many lanes and webhooks of a removed user change their owner at a time.
@@ -17,8 +19,10 @@ const DISOWNED_AT_ONCE: usize = 64;
 impl AdminContext {
     /// Lists the users, sorted by name.
     pub(crate) fn users(&self) -> UserList {
-        let users: Vec<_> = self.replica().read(|machine| machine.users().cloned().collect());
-        UserList::new(users.iter().map(|user| self.user_report(user)).collect())
+        let now = self.replica().now();
+        let reports =
+            |machine: &Machine| machine.users().map(|user| report(machine, user, now)).collect();
+        UserList::new(self.replica().read(reports))
     }
 
     /// Adds a user whose token has this digest.
@@ -27,9 +31,16 @@ impl AdminContext {
         name: Name,
         rights: Rights,
         token: TokenDigest,
+        validity: Option<Validity>,
     ) -> Result<UserReport, Rejection> {
         self.disown_removed_user(&name).await?;
-        self.propose_for_user(Command::AddUser { name: name.clone(), rights, token }).await?;
+        let command = match (name.clone(), validity) {
+            (name, None) => Command::AddUser { name, rights, token },
+            (name, Some(validity)) => {
+                Command::AddUserWithValidity { name, rights: rights.into(), token, validity }
+            }
+        };
+        self.propose_for_user(command).await?;
         self.user(&name)
     }
 
@@ -71,9 +82,15 @@ impl AdminContext {
         name: Name,
         token: TokenDigest,
         overlap_ms: u64,
+        validity: Option<Validity>,
     ) -> Result<UserReport, Rejection> {
-        self.propose_for_user(Command::RotateUser { name: name.clone(), token, overlap_ms })
-            .await?;
+        let command = match (name.clone(), validity) {
+            (name, None) => Command::RotateUser { name, token, overlap_ms },
+            (name, Some(validity)) => {
+                Command::RotateUserWithValidity { name, token, overlap_ms, validity }
+            }
+        };
+        self.propose_for_user(command).await?;
         self.user(&name)
     }
 
@@ -88,16 +105,9 @@ impl AdminContext {
     }
 
     fn user(&self, name: &Name) -> Result<UserReport, Rejection> {
-        let user = self.replica().read(|machine| machine.user(name).cloned());
-        let user = user.ok_or_else(|| unknown_user(name))?;
-        Ok(self.user_report(&user))
-    }
-
-    fn user_report(&self, user: &User) -> UserReport {
-        let mut report = UserReport::new(user, self.replica().now());
-        report.previous_token_until_ms =
-            report.previous_token_until_ms.map(|until| self.calendar().date_ms(until));
-        report
+        let now = self.replica().now();
+        let found = self.replica().read(|machine| Some(report(machine, machine.user(name)?, now)));
+        found.ok_or_else(|| unknown_user(name))
     }
 
     async fn propose_for_user(&self, command: Command) -> Result<(), Rejection> {
@@ -106,6 +116,21 @@ impl AdminContext {
         self.webhook_handle().notify_changed();
         Ok(())
     }
+}
+
+/// Describes a user at the log's time `now`, with dates.
+fn report(machine: &Machine, user: &User, now: Timestamp) -> UserReport {
+    let mut report = UserReport::new(user, now);
+    report.previous_token_until_ms =
+        report.previous_token_until_ms.map(|until| machine.calendar().date_ms(until));
+    report.expires_ms =
+        machine.token_expiry(&user.name).map(|date| date.millis_since(Timestamp(0)));
+    match machine.token_validity(&user.name) {
+        Validity::Unlimited => {}
+        Validity::ExpiresInMs(ms) => report.lifetime_ms = Some(ms),
+        Validity::NoToken => report.no_token = true,
+    }
+    report
 }
 
 /// The commands that give the named lanes and the webhooks of a removed user to `@system`, which no user can be.

@@ -544,6 +544,9 @@ impl Model {
             }
             Command::ReleaseHold => unreachable!("`restored.rs` tests it"),
             Command::NoteErasure(_) => unreachable!("`erasure_notes.rs` tests it"),
+            Command::AddUserWithValidity { .. }
+            | Command::RotateUserWithValidity { .. }
+            | Command::AddExpiringAccessKey { .. } => unreachable!("`lifetimes.rs` tests it"),
             Command::NoteCancelled(_) => unreachable!("`cancelled_jobs.rs` tests it"),
             Command::NoteArchive(_)
             | Command::NoteArchiveTroubles { .. }
