@@ -165,6 +165,10 @@ impl Authenticator for Tokens {
         self.services.as_ref()?.admin_context.principal(token)
     }
 
+    fn expired(&self, token: &TokenDigest) -> Option<Rejection> {
+        self.services.as_ref()?.admin_context.expired(token)
+    }
+
     fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Principal, Rejection>> {
         Box::pin(async move {
             let digest = TokenDigest::of_user(token).ok_or_else(unknown_user)?;

@@ -24,7 +24,8 @@ pub async fn review_periodically(services: Arc<Services>) {
     let access = &services.access;
     loop {
         services.node.env.sleep(REVIEW_EVERY).await;
-        access.connections.review(&|token| services.admin_context.principal(token));
+        let admin = &services.admin_context;
+        access.connections.review(&|token| admin.principal(token), &|token| admin.expired(token));
         access.connections.set_shared(services.node.replica.read(|machine| machine.is_shared()));
         access.log.flush();
     }
@@ -86,12 +87,18 @@ impl Services {
         let _permit = self.verifications.try_acquire().map_err(|_| {
             Rejection::new(Code::Overloaded, "too many tokens are being verified").hint("try again")
         })?;
+        let explained = |why: Rejection| match why.code {
+            Code::Unauthorized => self.admin_context.expired(token).unwrap_or(why),
+            _ => why,
+        };
         let leader = match self.admin_context.route().await? {
-            ClientRoute::Here if is_user => return known().ok_or_else(unknown_user),
+            ClientRoute::Here if is_user => {
+                return known().ok_or_else(|| explained(unknown_user()));
+            }
             ClientRoute::Here => return known().ok_or_else(unknown_member_cluster),
             ClientRoute::Elsewhere(leader) => leader,
         };
-        self.node.relay().verify(&self.node.env, &leader, hello).await?;
+        self.node.relay().verify(&self.node.env, &leader, hello).await.map_err(explained)?;
         let until = self.node.env.monotonic() + CATCH_UP_MAX;
         while self.node.env.monotonic() < until {
             match known() {

@@ -81,6 +81,10 @@ impl Accounts {
                 entry.used = Instant::now();
             }
             entry.account.close_spare_clients();
+            if let Some(reason) = digest.and_then(|digest| authenticator.expired(&digest)) {
+                entry.account.ended.send_replace(Some(reason));
+                return false;
+            }
             digest.is_none_or(|digest| entry.follow(authenticator.principal(&digest).as_ref()))
                 && entry.used.elapsed() < UNUSED_MAX
         });

@@ -98,6 +98,10 @@ pub trait Authenticator: Send + Sync + 'static {
     fn root_refused(&self, token: &str) -> BoxFuture<'static, ()>;
     /// The owner of a token, as far as this node has applied the log.
     fn principal(&self, token: &TokenDigest) -> Option<Principal>;
+    /// The refusal of a token that has expired, as far as this node has applied the log.
+    fn expired(&self, _: &TokenDigest) -> Option<Rejection> {
+        None
+    }
     /// The owner of a token that this node does not know, according to the leader.
     fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Principal, Rejection>>;
     /// An access key, as far as this node has applied the log.

@@ -234,12 +234,20 @@ impl Connections {
     }
 
     /// Closes the connections whose token is no longer valid, and the sessions whose principal has
-    /// lost a right. `principal_of` is asked once for each token.
-    pub fn review(&self, principal_of: &dyn Fn(&TokenDigest) -> Option<Principal>) {
+    /// lost a right. `principal_of` is asked once for each token. `expired` has the reason for one that has expired.
+    pub fn review(
+        &self,
+        principal_of: &dyn Fn(&TokenDigest) -> Option<Principal>,
+        expired: &dyn Fn(&TokenDigest) -> Option<Rejection>,
+    ) {
         let mut known = BTreeMap::new();
         for entry in self.0.lock().open.values_mut() {
             if let Some(token) = entry.client.token {
-                entry.update(known.entry(token).or_insert_with(|| principal_of(&token)).as_ref());
+                let found = || principal_of(&token).ok_or_else(|| expired(&token));
+                match &*known.entry(token).or_insert_with(found) {
+                    Err(Some(reason)) => entry.close.set(Some(reason.clone())),
+                    now => entry.update(now.as_ref().ok()),
+                }
             }
         }
     }

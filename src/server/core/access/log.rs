@@ -196,7 +196,12 @@ pub fn summary(request: &Request) -> String {
         Request::ChangeClusters { change: ClusterChange::Add(member) } => {
             shown.push(("add", member.name.as_str().into()));
         }
-        Request::AddAccessKey { key, .. } => shown.push(("id", key.access_key_id.as_str().into())),
+        Request::AddAccessKey { key, expires_in_ms, .. } => {
+            shown.extend([
+                ("id", json!(key.access_key_id)),
+                ("expires_in_ms", json!(expires_in_ms)),
+            ]);
+        }
         Request::RemoveAccessKey { id, .. } => shown.push(("id", id.as_str().into())),
         Request::Purge { filter: Some(_), .. } => shown.push(("filter", "(not shown)".into())),
         Request::StartMove { spec } => {

@@ -33,6 +33,7 @@
 mod answers;
 mod change;
 mod connections;
+mod expiry;
 mod log;
 mod need;
 mod principal;
@@ -45,6 +46,8 @@ mod values;
 pub use answers::Visibility;
 pub use change::{Change, Object, is_recorded};
 pub use connections::{Client, ConnectionInfo, Connections, Kind, Registration};
+pub use expiry::expired;
+pub(crate) use expiry::expiry_words;
 pub use log::{AccessLog, summary};
 pub use need::Need;
 pub use principal::{Principal, unknown_user};

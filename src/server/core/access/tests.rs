@@ -90,7 +90,7 @@ fn a_review_closes_what_has_lost_a_right_or_its_token() {
         let open = connections.register(client(user("a", "x", None)), kind, 10).unwrap();
         let root = connections.register(client(Principal::Root), kind, 10).unwrap();
         for now in &reviews {
-            connections.review(&|_| now.clone());
+            connections.review(&|_| now.clone(), &|_| None);
         }
         let reason = open.closed().now_or_never().map(|reason| reason.code);
         assert_eq!(reason, closed, "{kind:?} {reviews:?}");

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::change::{Change, Object};
 use crate::core::machine::{Bridge, Machine};
-use crate::types::{Name, Qos, Subscription, Webhook};
+use crate::types::{Name, Qos, Subscription, Validity, Webhook};
 
 /// What a record shows in place of a secret.
 const HIDDEN: &str = "(hidden)";
@@ -81,6 +81,11 @@ impl Values {
                 let keys = machine.access_keys().filter(|key| key.user == name);
                 let ids: Vec<_> = keys.map(|key| &key.key.access_key_id).collect();
                 values.add("access_keys", ids);
+                match machine.token_validity(&name) {
+                    Validity::Unlimited => {}
+                    Validity::ExpiresInMs(ms) => values.add("lifetime_ms", ms),
+                    Validity::NoToken => values.add("no_token", true),
+                }
                 values.hide("token", String::from(user.token).as_bytes());
             }
             Object::AccessKey => values.add("user", &machine.access_key(&change.name)?.user),

@@ -76,7 +76,8 @@ impl Session {
         let Some(token) = caller.user_token().filter(|_| need != Need::Nothing) else {
             return Ok(caller.registration.client().principal.clone());
         };
-        let principal = view.principal(&token).ok_or_else(unknown_user)?;
+        let refusal = || view.expired(&token).unwrap_or_else(unknown_user);
+        let principal = view.principal(&token).ok_or_else(refusal)?;
         caller.registration.note(&principal);
         Ok(principal)
     }

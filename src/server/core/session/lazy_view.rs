@@ -6,7 +6,7 @@ use super::machine_view::MachineView;
 use super::view::{
     ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
 };
-use crate::core::access::Principal;
+use crate::core::access::{self, Principal};
 use crate::core::delivery::{Cluster, Handle};
 use crate::core::machine::Command;
 use crate::types::{
@@ -97,6 +97,11 @@ impl<C: Cluster> View for LazyView<'_, C> {
     fn principal(&self, token: &TokenDigest) -> Option<Principal> {
         let now = self.cluster.now();
         self.cluster.read(|machine| Principal::of_token(machine, token, now))
+    }
+
+    fn expired(&self, token: &TokenDigest) -> Option<Rejection> {
+        let now = self.cluster.now();
+        self.cluster.read(|machine| access::expired(machine, token, now))
     }
 
     fn channel_name(&self, channel: ChannelId) -> Option<Name> {

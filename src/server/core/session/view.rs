@@ -53,6 +53,11 @@ pub trait View {
     /// The user or member cluster whose token has this digest now.
     fn principal(&self, token: &TokenDigest) -> Option<Principal>;
 
+    /// The refusal of this token, if it has expired.
+    fn expired(&self, _: &TokenDigest) -> Option<Rejection> {
+        None
+    }
+
     /// Refuses an event of a user that may only append, if it could replace or discard another one.
     fn check_append(&self, channel: ChannelId, has_subject: bool) -> Result<(), Rejection>;
 

@@ -18,7 +18,7 @@ use super::state::object_locks::ObjectLocks;
 use super::state::reports::Reports;
 use super::state::{Deployment, Hosts, SystemPublisher};
 use crate::adapters::{bridge, webhook};
-use crate::core::access::{Access, Principal};
+use crate::core::access::{self, Access, Principal};
 use crate::core::consensus::{ClientRoute, LEADER_WAIT, Leadership, ProposeError, Replica, route};
 use crate::core::delivery::{self, BestEffort, Cluster, MachinePair};
 use crate::core::intake::SourceId;
@@ -236,14 +236,25 @@ impl AdminContext {
 
     /// The user or member cluster that has this token now, by this node's state.
     pub(crate) fn principal(&self, token: &TokenDigest) -> Option<Principal> {
-        let now = match self.leadership().tenure {
+        let now = self.time_for_tokens();
+        self.replica().read(|machine| Principal::of_token(machine, token, now))
+    }
+
+    /// The refusal of this token, if it has expired by this node's state.
+    pub(crate) fn expired(&self, token: &TokenDigest) -> Option<Rejection> {
+        let now = self.time_for_tokens();
+        self.replica().read(|machine| access::expired(machine, token, now))
+    }
+
+    /// The log's time. A node that does not lead goes by its clock, because it may be cut off.
+    fn time_for_tokens(&self) -> Timestamp {
+        match self.leadership().tenure {
             Some(_) => self.replica().now(),
             None => {
                 let wall = Timestamp(self.env().wall().as_micros() as u64);
                 self.replica().read(|machine| machine.time_offset().log_time(wall))
             }
-        };
-        self.replica().read(|machine| Principal::of_token(machine, token, now))
+        }
     }
 
     pub fn cluster(&self) -> ClusterId {

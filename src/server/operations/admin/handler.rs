@@ -92,7 +92,7 @@ impl AdminHandler {
     fn principal(&self) -> Result<Principal, Rejection> {
         let Some(token) = &self.client.token else { return Ok(self.client.principal.clone()) };
         self.admin.principal(token).ok_or_else(|| match self.client.principal {
-            Principal::User(_) => access::unknown_user(),
+            Principal::User(_) => self.admin.expired(token).unwrap_or_else(access::unknown_user),
             _ => session::unknown_member_cluster(),
         })
     }
