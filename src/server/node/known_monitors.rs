@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::task::spawn_blocking;
 
@@ -13,7 +13,7 @@ use super::router::Services;
 use crate::core::access::Principal;
 use crate::support::env::disk::{Disk, RealDisk};
 use crate::support::log::debug;
-use crate::types::{Code, Name, Rejection, Rights, TokenDigest, User, UserRole};
+use crate::types::{Code, Name, Rejection, Rights, Timestamp, TokenDigest, User, UserRole};
 
 const PATH: &str = "monitors";
 /// How often the file's contents are compared with the users.
@@ -41,20 +41,43 @@ pub async fn save_periodically(services: Arc<Services>, dir: PathBuf) {
 
 /// A line for each valid token of a user with a role. Each role includes that of a monitor.
 fn listed(services: &Services) -> String {
-    let tokens: Vec<TokenDigest> = services.node.replica.read(|machine| {
+    let tokens: Vec<_> = services.node.replica.read(|machine| {
         let users = machine.users().filter(|user| user.rights.role.is_some());
-        let tokens = users.map(|user| [Some(user.token), user.previous.map(|(old, _)| old)]);
+        let tokens = users.map(|user| {
+            let previous =
+                user.previous.map(|(old, until)| (old, Some(machine.calendar().date(until))));
+            [Some((user.token, machine.token_expiry(&user.name))), previous]
+        });
         tokens.flatten().flatten().collect()
     });
-    let valid = tokens.iter().filter(|token| services.admin_context.principal(token).is_some());
-    valid.map(|token| format!("{token}\n")).collect()
+    let valid =
+        tokens.iter().filter(|(token, _)| services.admin_context.principal(token).is_some());
+    valid.map(|(token, end)| line(token, *end)).collect()
 }
 
-/// A monitor, if the file in `dir` lists this token.
+/// The digest, and for a token that ends the date of that in milliseconds.
+fn line(token: &TokenDigest, end: Option<Timestamp>) -> String {
+    match end {
+        Some(end) => format!("{token} {}\n", end.millis_since(Timestamp(0))),
+        None => format!("{token}\n"),
+    }
+}
+
+/// Whether the file's text has this token, with no end or one after `now`.
+fn admits(text: &str, token: &TokenDigest, now: Duration) -> bool {
+    let wanted = token.to_string();
+    let is_ahead = |end: &str| end.trim().parse().is_ok_and(|ms| now < Duration::from_millis(ms));
+    let mut ends = text.lines().filter_map(|line| line.strip_prefix(&wanted));
+    ends.any(|end| end.is_empty() || is_ahead(end))
+}
+
+/// A monitor, if the file in `dir` lists this token and it has not ended.
 pub async fn find(dir: PathBuf, token: TokenDigest) -> Result<Principal, Rejection> {
-    let (text, wanted) = (spawn_blocking(move || read(&dir)).await, token.to_string());
-    if !text.is_ok_and(|text| text.lines().any(|line| line == wanted)) {
-        let message = "this node is out of service, and knows no monitor with this token";
+    let text = spawn_blocking(move || read(&dir)).await;
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    if !text.is_ok_and(|text| admits(&text, &token, now)) {
+        let message =
+            "this node is out of service, and knows no monitor with this token, or it has expired";
         return Err(Rejection::new(Code::Unauthorized, message)
             .hint("/readyz says why; the client token reads the metrics of any node"));
     }
@@ -68,4 +91,20 @@ fn read(dir: &Path) -> String {
     let path = dir.join(PATH);
     let fits = std::fs::metadata(&path).is_ok_and(|found| found.len() <= BYTES_MAX);
     fits.then(|| std::fs::read_to_string(&path).ok()).flatten().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listed_token_is_admitted_until_its_end() {
+        let [lasting, ending, other] = [1, 2, 3].map(|byte| TokenDigest::of_new_user([byte; 32]).1);
+        let text = line(&lasting, None) + &line(&ending, Some(Timestamp(5_000_000)));
+        let admitted =
+            |ms| [lasting, ending, other].map(|it| admits(&text, &it, Duration::from_millis(ms)));
+        assert_eq!(admitted(4_999), [true, true, false]);
+        assert_eq!(admitted(5_000), [true, false, false]);
+        assert!(!admits(&format!("{ending} soon\n"), &ending, Duration::ZERO));
+    }
 }
