@@ -17,7 +17,9 @@ use crate::client::AdminError;
 use crate::client::admin::IssuedToken;
 use crate::core::machine::unknown_user;
 use crate::support::actions;
-use crate::types::{Cause, ChannelSet, Code, ConsumeSet, Name, ProxySet, Rights, UserRole};
+use crate::types::{
+    Cause, ChannelSet, Code, ConsumeSet, Name, ProxySet, Rejection, Rights, UserRole,
+};
 use crate::wire::admin::{
     AccessKeyList, AccessKeyReport, Answer, CallerReport, ConnectionList, ConnectionReport,
     UserChange, UserList, UserReport,
@@ -89,6 +91,10 @@ struct UserRequest {
     role: Option<UserRole>,
     /// The limit on the user's connections to one node. By default half of those that it takes.
     max_connections: Option<u32>,
+    /// How long its token works: from a second to 3,650 days. By default it does not expire.
+    expires_in_ms: Option<u64>,
+    /// Gives it no token, so that only sign-in rules and access keys lead to it.
+    no_token: Option<bool>,
 }
 
 /// A user with its new token.
@@ -96,17 +102,33 @@ struct UserRequest {
 struct UserWithToken {
     #[serde(flatten)]
     user: UserReport,
-    /// The cluster keeps only its digest, so it is never shown again.
-    token: String,
+    /// The cluster keeps only its digest, so it is never shown again. Missing with `no_token`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token: Option<String>,
+}
+
+fn with_token(
+    IssuedToken { token, user, .. }: IssuedToken,
+) -> (Option<String>, Answer<UserReport>) {
+    (Some(token), user)
+}
+
+/// Whether a request asks for a user without a token.
+fn wants_no_token(no_token: Option<bool>, expires_in_ms: Option<u64>) -> Result<bool, ApiError> {
+    if no_token == Some(true) && expires_in_ms.is_some() {
+        let message = "no_token and expires_in_ms exclude each other";
+        return Err(Rejection::new(Code::BadRequest, message).hint("leave one of them out").into());
+    }
+    Ok(no_token == Some(true))
 }
 
 fn issued(
     caller: &Caller,
     name: &Name,
     is_new: bool,
-    outcome: Result<IssuedToken, AdminError>,
+    outcome: Result<(Option<String>, Answer<UserReport>), AdminError>,
 ) -> Reply {
-    let IssuedToken { token, user, .. } = outcome.map_err(|error| match error {
+    let (token, user) = outcome.map_err(|error| match error {
         AdminError::Unknown { .. } => ApiError::from(error).hint(format!(
             "if the user exists, POST /v1/users/{name}/rotate gives it a token that you know"
         )),
@@ -136,7 +158,14 @@ async fn add_user(caller: Caller, Json(body): Json<UserRequest>) -> Reply {
     rights.append = body.append.unwrap_or_default();
     rights.hosts = body.hosts.unwrap_or_default();
     (rights.role, rights.max_connections) = (body.role, body.max_connections);
-    issued(&caller, &body.name, true, caller.admin().add_user(&body.name, &rights).await)
+    let (admin, name) = (caller.admin(), &body.name);
+    let outcome = match wants_no_token(body.no_token, body.expires_in_ms)? {
+        true => admin.add_user_without_token(name, &rights).await.map(|user| (None, user)),
+        false => {
+            admin.add_user_with_expiry(name, &rights, body.expires_in_ms).await.map(with_token)
+        }
+    };
+    issued(&caller, name, true, outcome)
 }
 
 /// The proxies in the fields `consume` and `consume_proxies`. A `consume` without any says nothing about
@@ -227,16 +256,40 @@ pub(super) struct RotateRequest {
     pub overlap_ms: Option<u64>,
 }
 
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"overlap_ms": 600_000})))]
+struct RotateUserRequest {
+    /// How long the old token keeps working, unless it expires sooner: an hour by default, at most 30 days. After a
+    /// leak, 0.
+    overlap_ms: Option<u64>,
+    /// How long the new token works. By default it gets the lifetime of the old one. With `null` it does not expire.
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<u64>)]
+    expires_in_ms: Option<Option<u64>>,
+    /// Gives the user no new token, so that only sign-in rules and access keys lead to it.
+    no_token: Option<bool>,
+}
+
 /// Give a user a new token, and show it once
-#[utoipa::path(post, path = "/v1/users/{user}/rotate", tag = "users", request_body = RotateRequest,
+#[utoipa::path(post, path = "/v1/users/{user}/rotate", tag = "users", request_body = RotateUserRequest,
     responses((status = 200, description = "The user and its token.", body = Answer<Warned<UserWithToken>>)))]
 async fn rotate_token(
     caller: Caller,
     Path(name): Path<Name>,
-    Json(body): Json<RotateRequest>,
+    Json(body): Json<RotateUserRequest>,
 ) -> Reply {
     let overlap = body.overlap_ms.map_or(OVERLAP, Duration::from_millis);
-    issued(&caller, &name, false, caller.admin().rotate_user(&name, overlap).await)
+    let admin = caller.admin();
+    let outcome =
+        match (wants_no_token(body.no_token, body.expires_in_ms.flatten())?, body.expires_in_ms) {
+            (true, _) => admin.remove_user_token(&name, overlap).await.map(|user| (None, user)),
+            (_, Some(ms)) => {
+                admin.rotate_user_with_expiry(&name, overlap, ms).await.map(with_token)
+            }
+            (_, None) => admin.rotate_user(&name, overlap).await.map(with_token),
+        };
+    issued(&caller, &name, false, outcome)
 }
 
 /// Remove a user, and revoke its tokens
@@ -268,11 +321,25 @@ struct KeyWithSecret {
     secret_access_key: String,
 }
 
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({"expires_in_ms": 86_400_000})))]
+struct AccessKeyRequest {
+    /// How long the key works: from a second to 3,650 days. By default it does not expire.
+    expires_in_ms: Option<u64>,
+}
+
 /// Give a user an access key, and show its secret once
-#[utoipa::path(post, path = "/v1/users/{user}/keys", tag = "users",
+#[utoipa::path(post, path = "/v1/users/{user}/keys", tag = "users", request_body = Option<AccessKeyRequest>,
     responses((status = 201, description = "The key and its secret.", body = Answer<KeyWithSecret>)))]
-async fn add_access_key(caller: Caller, Path(name): Path<Name>, _: NoOptions) -> Reply {
-    let added = caller.admin().add_access_key(&name).await.map_err(refusal)?;
+async fn add_access_key(
+    caller: Caller,
+    Path(name): Path<Name>,
+    Json(body): Json<Option<AccessKeyRequest>>,
+) -> Reply {
+    let expires_in_ms = body.and_then(|body| body.expires_in_ms);
+    let added =
+        caller.admin().add_access_key_with_expiry(&name, expires_in_ms).await.map_err(refusal)?;
     let (secret_access_key, (head, key)) = (added.0.secret_access_key, split(added.1));
     uncached(made(true, &with(&head, KeyWithSecret { key, secret_access_key })))
 }
