@@ -6,9 +6,9 @@ use std::str::FromStr;
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::server::tls::CERTIFICATE_DAYS_MAX;
-use crate::support::values::{item, seconds};
+use crate::support::values::{item, lifetime, seconds};
 use crate::types::parse::spells;
-use crate::types::{ChannelSet, ConsumeSet, Name};
+use crate::types::{ChannelSet, ConsumeSet, Name, Validity};
 
 #[derive(Debug, Subcommand)]
 pub enum User {
@@ -19,6 +19,8 @@ pub enum User {
   aqueduct user add mailer --consume orders/mail
   aqueduct user add grafana --role monitor
   aqueduct user add web1 --host web1
+  aqueduct user add ci --manage '*' --expires-in 90d
+  aqueduct user add ops --role operator --no-token
 
 A user may do only what is granted here. Quote a pattern with `*`, or the shell expands it. Clients \
 present the token with --token-file.")]
@@ -30,6 +32,12 @@ present the token with --token-file.")]
         /// Write the token to this new file, which only you can read, instead of printing it.
         #[arg(long, value_name = "FILE")]
         token_out: Option<PathBuf>,
+        /// How long the token works, with a unit (12h, 90d) [default: never].
+        #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+        expires_in: Option<Validity>,
+        /// Give it no token, so that only sign-in rules and access keys lead to it.
+        #[arg(long, conflicts_with_all = ["expires_in", "token_out"])]
+        no_token: bool,
         /// Succeed if the user exists with these rights. Its token stays, and is not printed.
         #[arg(long)]
         if_missing: bool,
@@ -77,6 +85,13 @@ Restart the user's clients with the new token before the overlap ends. After a l
         /// existing file is replaced.
         #[arg(long, value_name = "FILE")]
         token_out: Option<PathBuf>,
+        /// How long the new token works, with a unit (12h, 90d), or `never` [default: as long as the
+        /// old one was given].
+        #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+        expires_in: Option<Validity>,
+        /// Give it no new token, so that only sign-in rules and access keys lead to it.
+        #[arg(long, conflicts_with_all = ["expires_in", "token_out"])]
+        no_token: bool,
     },
     /// Remove a user, revoke its token and close its connections
     #[command(visible_alias = "delete")]
@@ -107,6 +122,9 @@ Clients take the two values as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")]
     Add {
         /// Name of the user.
         name: Name,
+        /// How long the key works, with a unit (12h, 90d) [default: never].
+        #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+        expires_in: Option<Validity>,
     },
     /// List access keys, without their secrets
     #[command(visible_alias = "list")]

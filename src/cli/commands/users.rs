@@ -14,17 +14,23 @@ use crate::server::actions;
 use crate::support::exit::{Exit, Failure};
 use crate::support::new_token::{Holder, NewToken};
 use crate::support::{confirm, connect, output, patterns};
-use crate::types::{self, ChannelSet, Code, ConsumeSet, Name, Rejection, Rights, UserRole, advice};
+use crate::types::{
+    self, ChannelSet, Code, ConsumeSet, Name, Rejection, Rights, UserRole, Validity, advice,
+};
 use crate::wire::admin::{Answer, UserChange, UserReport};
 
 /// Runs a `user` command.
 pub async fn run(common: &Common, command: &User) -> Result<Exit, Failure> {
     match command {
-        User::Add { name, rights, token_out, if_missing } => {
-            return add(common, name, rights, token_out.as_deref(), *if_missing).await;
+        User::Add { name, rights, token_out, expires_in, no_token, if_missing } => {
+            // `never` is the default, for which older nodes do too.
+            let expiry = expires_in.filter(|it| *it != Validity::Unlimited);
+            let validity = no_token.then_some(Validity::NoToken).or(expiry);
+            return add(common, name, rights, token_out.as_deref(), validity, *if_missing).await;
         }
-        User::Rotate { name, overlap, token_out } => {
-            return rotate(common, name, *overlap, token_out.as_deref()).await;
+        User::Rotate { name, overlap, token_out, expires_in, no_token } => {
+            let validity = no_token.then_some(Validity::NoToken).or(*expires_in);
+            return rotate(common, name, *overlap, token_out.as_deref(), validity).await;
         }
         User::Set { name, rights, yes, dry_run } => {
             set(Review { common, yes: *yes, dry_run: *dry_run }, name, rights).await?
@@ -55,6 +61,7 @@ async fn add(
     name: &Name,
     flags: &UserRights,
     token_out: Option<&Path>,
+    validity: Option<Validity>,
     if_missing: bool,
 ) -> Result<Exit, Failure> {
     let (change, mut rights) = (change(flags), Rights::default());
@@ -70,13 +77,19 @@ async fn add(
     if if_missing {
         let users = connect::admin(common)?.users().await?.value.users;
         if let Some(user) = users.iter().find(|user| user.name == *name) {
-            compare(user, &rights).accept(common.output)?;
+            compare(user, &rights, validity).accept(common.output)?;
             if token_out.is_some_and(|path| !path.exists()) {
                 let hint = format!("{} makes a new token", advice!(user_rotate_to_file, name));
                 output::warn("no token was written, because the cluster does not keep it", &hint);
             }
             return Ok(Exit::Ok);
         }
+    }
+    if validity == Some(Validity::NoToken) {
+        let answer = connect::admin(common)?.add_user_without_token(name, &rights).await?;
+        output::result(common.output, &answer, |answer| show::addition(&answer.value));
+        warn_if_open(common);
+        return Ok(Exit::Ok);
     }
     if let Some(path) = token_out.filter(|path| path.exists()) {
         return Err(Failure::usage(format!(
@@ -87,29 +100,40 @@ async fn add(
     }
     let (admin, token) =
         (connect::admin(common)?, NewToken::generate(&Holder::USER, name, token_out)?);
-    let request = admin.add_user_with_digest(name, &rights, token.digest);
+    let request = admin.add_user_with_validity(name, &rights, token.digest, validity);
     let request = request.inspect(|outcome| outcome.iter().for_each(|_| warn_if_open(common)));
-    token.register(common.output, request.boxed_local(), &show::sentence).await
+    token.register(common.output, request.boxed_local(), &show::addition).await
 }
 
-fn compare(user: &UserReport, asked: &Rights) -> Existing {
+fn compare(user: &UserReport, asked: &Rights, validity: Option<Validity>) -> Existing {
     let has = &user.rights;
+    let of_rights = existing::other_flags(&[
+        ("--publish", has.publish != asked.publish),
+        ("--consume", has.consume_set() != asked.consume_set()),
+        ("--manage", has.manage != asked.manage),
+        ("--append", has.append != asked.append),
+        ("--read", has.read != asked.read),
+        ("--host", has.hosts != asked.hosts),
+        ("--role", has.role != asked.role),
+        ("--max-connections", has.max_connections != asked.max_connections),
+    ]);
+    let unmet = validity.filter(|asked| *asked != validity_of(user));
+    let of_token = existing::other_flags(&[
+        ("--expires-in", matches!(unmet, Some(Validity::ExpiresInMs(_)))),
+        ("--no-token", unmet == Some(Validity::NoToken)),
+    ]);
     Existing {
         what: format!("user '{}'", user.name),
         report: serde_json::json!(user),
-        difference: existing::other_flags(&[
-            ("--publish", has.publish != asked.publish),
-            ("--consume", has.consume_set() != asked.consume_set()),
-            ("--manage", has.manage != asked.manage),
-            ("--append", has.append != asked.append),
-            ("--read", has.read != asked.read),
-            ("--host", has.hosts != asked.hosts),
-            ("--role", has.role != asked.role),
-            ("--max-connections", has.max_connections != asked.max_connections),
-        ]),
+        changed_by: if of_rights.is_some() { advice!(user_set) } else { advice!(user_rotate) },
+        difference: of_rights.or(of_token),
         code: Code::BadRequest,
-        changed_by: advice!(user_set),
     }
+}
+
+/// The validity that a user's token was given.
+pub(super) fn validity_of(user: &UserReport) -> Validity {
+    if user.no_token { Validity::NoToken } else { Validity::of(user.lifetime_ms) }
 }
 
 async fn rotate(
@@ -117,11 +141,18 @@ async fn rotate(
     name: &Name,
     overlap: f64,
     token_out: Option<&Path>,
+    validity: Option<Validity>,
 ) -> Result<Exit, Failure> {
     let overlap = connect::seconds("--overlap", overlap)?;
+    if validity == Some(Validity::NoToken) {
+        let answer = connect::admin(common)?.remove_user_token(name, overlap).await?;
+        output::result(common.output, &answer, |answer| show::rotation(&answer.value, overlap));
+        return Ok(Exit::Ok);
+    }
     let (admin, token) =
         (connect::admin(common)?, NewToken::generate(&Holder::USER, name, token_out)?);
-    let request = admin.rotate_user_with_digest(name, overlap, token.digest).boxed_local();
+    let request =
+        admin.rotate_user_with_validity(name, overlap, token.digest, validity).boxed_local();
     token.register(common.output, request, &|user| show::rotation(user, overlap)).await
 }
 

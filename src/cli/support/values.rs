@@ -11,7 +11,8 @@ use crate::server::event_times::now_ms;
 use crate::server::qos_warnings;
 use crate::types::parse::{self, End, ParseError, UNIX_SECONDS};
 use crate::types::{
-    Level, PatternError, Qos, QosKey, QosSetting, SettingError, Start, TypePattern, advice, limits,
+    Level, PatternError, Qos, QosKey, QosSetting, SettingError, Start, TypePattern, Validity,
+    advice, limits,
 };
 use crate::wire::admin::QosSpec;
 
@@ -286,6 +287,19 @@ pub fn seconds(text: &str) -> Result<f64, ParseError> {
         _ => parse::duration(text)?.as_secs_f64(),
     };
     Ok(seconds.min(FOREVER_SECS))
+}
+
+/// Parses the lifetime of a token or an access key.
+pub fn lifetime(text: &str) -> Result<Validity, String> {
+    if parse::spells(text, "never") || parse::spells(text, "forever") {
+        return Ok(Validity::Unlimited);
+    }
+    // A bare 90 would be seconds, as elsewhere, and is more likely to mean days.
+    let length = parse::duration(text).map_err(|why| why.to_string())?;
+    let allowed = limits::TOKEN_LIFETIME_MS_MIN..=limits::TOKEN_LIFETIME_MS_MAX;
+    let ms = u64::try_from(length.as_millis()).ok().filter(|ms| allowed.contains(ms));
+    ms.map(Validity::ExpiresInMs)
+        .ok_or_else(|| "write a duration from 1s to 3650d, or `never`".into())
 }
 
 /// Parses the length of a lease.

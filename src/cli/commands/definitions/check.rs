@@ -119,8 +119,15 @@ fn possible(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
             "its event is unknown",
             "replace event_hidden with the event, or export it with the right `consume`",
         )),
-        (_, Some(User(new))) if new.role == Some(UserRole::Operator) => Ok(()),
-        (Some(User(old)), _)
+        (Some(User(_, old)), Some(User(_, new))) if old != new => Err(refusal(
+            "its token was made with another expires_in or no_token",
+            &format!(
+                "first run {} with --expires-in or --no-token",
+                advice!(user_rotate, change.key.name)
+            ),
+        )),
+        (_, Some(User(new, _))) if new.role == Some(UserRole::Operator) => Ok(()),
+        (Some(User(old, _)), _)
             if change.key.name.as_str() == cluster.caller
                 && old.role == Some(UserRole::Operator) =>
         {

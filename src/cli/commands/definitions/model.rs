@@ -7,7 +7,7 @@ use super::schedule::Schedule;
 use crate::server::machine::is_of_bridge;
 use crate::types::{
     BridgeSpec, ChannelSet, MemberCluster, Name, Qos, QosKey, QuotaSpec, Right, Rights, Side,
-    Start, Subscription, UserRole, WebhookMode, WebhookUrl, limits,
+    Start, Subscription, UserRole, Validity, WebhookMode, WebhookUrl, limits,
 };
 use crate::wire::admin::{ChannelEntry, ChannelReport, QuotaReport, Target};
 
@@ -123,7 +123,7 @@ pub enum Definition {
     Settings(Settings),
     Schedule(Box<Schedule>),
     Quota(QuotaSpec),
-    User(Rights),
+    User(Rights, Validity),
     Member(Member),
     Bridge(BridgeSpec),
 }
@@ -134,6 +134,11 @@ impl Definition {
             Definition::Settings(settings) => Some(settings),
             _ => None,
         }
+    }
+
+    /// Whether it is a user without a token.
+    pub fn has_no_token(&self) -> bool {
+        matches!(self, Definition::User(_, Validity::NoToken))
     }
 
     pub fn webhook(&self) -> Option<&Webhook> {

@@ -18,8 +18,8 @@ use crate::support::values;
 use crate::types::limits::DEFINITIONS_PATTERNS_MAX;
 use crate::types::{
     BridgeSpec, ChannelSet, ConsumeSet, Direction, Domain, Event, Leg, Level, Name, Qos, QosKey,
-    QuotaSpec, Rejection, Rights, Side, Subscription, TypePattern, UserRole, Value, WebhookMode,
-    WebhookUrl, advice, parse,
+    QuotaSpec, Rejection, Rights, Side, Subscription, TypePattern, UserRole, Validity, Value,
+    WebhookMode, WebhookUrl, advice, parse,
 };
 use crate::wire::admin::ScheduleSpec;
 
@@ -107,7 +107,7 @@ impl File {
                 Kind::Proxy => Definition::Settings(self.proxy(&key, entry)?),
                 Kind::Schedule => Definition::Schedule(Box::new(schedule(entry)?)),
                 Kind::Quota => Definition::Quota(quota(entry)?),
-                Kind::User => Definition::User(self.user(&key, entry)?),
+                Kind::User => self.user(&key, entry)?,
                 Kind::Member => Definition::Member(self.member(&key, entry)?),
                 Kind::Bridge => Definition::Bridge(self.bridge(&key, entry)?),
             };
@@ -170,7 +170,7 @@ impl File {
         Ok(Webhook::new(url.read(WebhookUrl::from_str)?, mode.choice(&modes)?.unwrap_or_default()))
     }
 
-    fn user(&mut self, key: &Key, entry: Entry<'_>) -> Result<Rights, Fault> {
+    fn user(&mut self, key: &Key, entry: Entry<'_>) -> Result<Definition, Fault> {
         let names = [
             "publish",
             "append",
@@ -181,9 +181,20 @@ impl File {
             "role",
             "max_connections",
             "token_file",
+            "expires_in",
+            "no_token",
         ];
-        let [publish, append, consume, manage, read, hosts, role, max_connections, token_file] =
+        let [publish, append, consume, manage, read, hosts, role, max_connections, token @ ..] =
             entry.fields(names)?;
+        let [token_file, expires_in, no_token] = token;
+        let validity = match no_token.flag()? {
+            true if token_file.value.is_some() || expires_in.value.is_some() => {
+                let message = "a user without a token has no token_file and no expires_in";
+                return Err(no_token.fault(message, "remove them, or no_token"));
+            }
+            true => Validity::NoToken,
+            false => expires_in.read(values::lifetime)?.unwrap_or(Validity::Unlimited),
+        };
         self.secret_files.extend(path(key, token_file)?);
         let consume = ConsumeSet::from_iter(consume.list(ConsumeSet::from_str)?);
         let mut rights = Rights::default();
@@ -197,7 +208,7 @@ impl File {
         rights.role =
             role.choice(&[("monitor", UserRole::Monitor), ("operator", UserRole::Operator)])?;
         rights.max_connections = max_connections.number()?;
-        Ok(rights)
+        Ok(Definition::User(rights, validity))
     }
 
     fn member(&mut self, key: &Key, entry: Entry<'_>) -> Result<Member, Fault> {

@@ -8,7 +8,7 @@ use super::model::{self, Cluster, Definition, Definitions, Key, Kind, Scope, Set
 use super::parse::File;
 use super::render::fields;
 use crate::server::machine::WEBHOOK_REDELIVERY_DELAY;
-use crate::types::{ExpectedLoss, Name, QosKey, RedeliveryDelays};
+use crate::types::{ExpectedLoss, Name, QosKey, RedeliveryDelays, Validity};
 
 /// How the labels begin in which SQS keeps the settings of its queues.
 const SQS_LABEL_PREFIX: &str = "aws:";
@@ -90,7 +90,7 @@ pub fn rank(key: &Key, definition: &Definition) -> u8 {
         (_, Definition::Schedule(_)) => 7,
         // An export can have more than its quota allows, if that was set later.
         (_, Definition::Quota(_)) => 8,
-        (_, Definition::User(_) | Definition::Member(_)) => 9,
+        (_, Definition::User(..) | Definition::Member(_)) => 9,
     }
 }
 
@@ -155,7 +155,8 @@ pub fn plan(file: &File, cluster: &Cluster, pruned: Option<&Scope>) -> Plan {
     Plan { changes, result }
 }
 
-/// Keeps what a file does not decide: the spelling of an equal filter, SQS's labels, a hidden event or path.
+/// Keeps what a file does not decide: the spelling of an equal filter, SQS's labels, a hidden event or path,
+/// and the lifetime of a token.
 fn merged(mut wanted: Definition, current: Option<&Definition>) -> Definition {
     match (&mut wanted, current) {
         (Definition::Settings(new), Some(Definition::Settings(old))) => {
@@ -170,6 +171,11 @@ fn merged(mut wanted: Definition, current: Option<&Definition>) -> Definition {
             {
                 new.labels.entry(name.clone()).or_insert_with(|| value.clone());
             }
+        }
+        (Definition::User(_, new), Some(Definition::User(_, old)))
+            if *new == Validity::Unlimited =>
+        {
+            *new = *old
         }
         (Definition::Schedule(new), Some(Definition::Schedule(old))) if new.event.is_none() => {
             new.event.clone_from(&old.event);

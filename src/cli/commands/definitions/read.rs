@@ -12,6 +12,7 @@ use super::model::{self, Cluster, Definition, Definitions, Key, Kind, Member, Se
 use super::schedule::Schedule;
 use crate::client::AdminError;
 use crate::commands::bridge::comparison::own_legs;
+use crate::commands::users::validity_of;
 use crate::support::connect::Admin;
 use crate::types::{BridgeSpec, CloudDefaults, ClusterId, Code, MemberCluster, Name, QosKey, Seq};
 use crate::wire::admin::{ChannelReport, OverviewQuery, WebhookReport};
@@ -61,7 +62,8 @@ async fn add_principals_and_bridges(
     all: &mut Definitions,
 ) -> Result<(), AdminError> {
     for user in admin.users().await?.value.users {
-        all.insert(Key::global(Kind::User, &user.name), Definition::User(user.rights));
+        let validity = validity_of(&user);
+        all.insert(Key::global(Kind::User, &user.name), Definition::User(user.rights, validity));
     }
     let details = admin.member_details().await?.value;
     for entry in admin.clusters().await?.value.clusters.into_iter().filter(|entry| entry.member) {

@@ -10,7 +10,8 @@ use super::schedule::Schedule;
 use crate::support::output;
 use crate::types::unstable::FOREVER;
 use crate::types::{
-    BridgeSpec, ChannelSet, Domain, Qos, QosKey, QuotaResource, Subscription, Value, WebhookMode,
+    BridgeSpec, ChannelSet, Domain, Qos, QosKey, QuotaResource, Subscription, Validity, Value,
+    WebhookMode,
 };
 
 const SIZES: &[(u64, &str)] = &[
@@ -45,7 +46,7 @@ pub fn file(definitions: &Definitions) -> String {
         if !qos.0.is_empty() {
             own.put("qos", qos.inline());
         }
-        if matches!(key.kind, Kind::User | Kind::Member) {
+        if matches!(key.kind, Kind::User | Kind::Member) && !definition.has_no_token() {
             own.text("token_file", &secret_file(key));
         }
         let mut lines = vec![format!("[{}]", heading(key))];
@@ -97,7 +98,7 @@ pub fn fields(definition: &Definition) -> Vec<(String, String)> {
                 }
             }
         }
-        Definition::User(rights) => {
+        Definition::User(rights, validity) => {
             out.text("role", &rights.role.map(|role| role.to_string()).unwrap_or_default());
             out.channels("publish", &rights.publish);
             out.channels("append", &rights.append);
@@ -107,6 +108,11 @@ pub fn fields(definition: &Definition) -> Vec<(String, String)> {
             out.channels("hosts", &rights.hosts);
             if let Some(max) = rights.max_connections {
                 out.put("max_connections", max.to_string());
+            }
+            match validity {
+                Validity::Unlimited => {}
+                Validity::ExpiresInMs(ms) => out.put("expires_in", amount(*ms, TIMES)),
+                Validity::NoToken => out.flag("no_token", true),
             }
         }
         Definition::Member(member) => {

@@ -4,7 +4,7 @@ use super::delta;
 use super::model::{Definition, Key, Kind, Member, Settings};
 use super::plan::Change;
 use super::secrets::Secrets;
-use crate::types::{BridgeSpec, MemberCluster, Start};
+use crate::types::{BridgeSpec, MemberCluster, Start, Validity};
 use crate::wire::admin::{
     AdminServiceRequest as Request, ClusterChange, LabelChanges, ProxySpec, WebhookChange,
     WebhookSpec,
@@ -32,14 +32,14 @@ pub fn of(change: &Change, secrets: &Secrets) -> Vec<Request> {
         (_, Definition::Quota(spec)) => {
             Request::SetQuota { name, spec: spec.clone(), accepted: None }
         }
-        (Some(Definition::User(_)), Definition::User(new)) => {
+        (Some(Definition::User(..)), Definition::User(new, _)) => {
             Request::ChangeUser { name, change: delta::user(new) }
         }
-        (_, Definition::User(rights)) => Request::AddUser {
+        (_, Definition::User(rights, validity)) => Request::AddUser {
             name,
             rights: rights.clone(),
             token: secrets.digests[key],
-            validity: None,
+            validity: Some(*validity).filter(|it| *it != Validity::Unlimited),
         },
         (Some(Definition::Bridge(old)), Definition::Bridge(new)) => {
             Request::UpdateBridge { name, update: delta::bridge(old, new), accepted: None }

@@ -46,7 +46,13 @@ impl Secrets {
                 Kind::Bridge => change.old.is_none() && named.is_some(),
                 _ => matches!(change.webhooks(), [None, Some(_)]),
             };
-            if is_needed {
+            if is_needed && change.new.as_ref().is_some_and(Definition::has_no_token) {
+                let random = token::random().map_err(|why| {
+                    let why = Failure::from(why);
+                    file.fault(key, &why.message, &why.hint)
+                })?;
+                secrets.digests.insert(key.clone(), TokenDigest::of_new_user(random).1);
+            } else if is_needed {
                 let path =
                     directory.join(named.cloned().unwrap_or_else(|| render::secret_file(key)));
                 secrets.add(key, &path).map_err(|why| file.fault(key, &why.message, &why.hint))?;

@@ -28,7 +28,7 @@ fn cluster(text: &str) -> Cluster {
         ..Cluster::default()
     };
     match cluster.definitions.get(&Key::global(Kind::User, &Name::new("me").unwrap())) {
-        Some(Definition::User(rights)) => cluster.rights = rights.clone(),
+        Some(Definition::User(rights, _)) => cluster.rights = rights.clone(),
         _ => cluster.rights.role = Some(UserRole::Operator),
     }
     cluster

@@ -89,7 +89,7 @@ impl Trial<'_> {
                 cron::set_command(self.channel(key)?, name, &of.spec, self.now, None)?
             }
             Definition::Quota(spec) => Command::SetQuota { name, spec },
-            Definition::User(rights) => Command::AddUser { name, rights, token: self.token() },
+            Definition::User(rights, _) => Command::AddUser { name, rights, token: self.token() },
             Definition::Member(of) => Command::AddCluster(MemberCluster {
                 name,
                 token: self.token(),

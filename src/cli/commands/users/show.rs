@@ -30,14 +30,18 @@ pub fn table(users: &[UserReport]) -> String {
     add_column("read", |user| granted(&user.rights, Right::Read));
     add_column("hosts", |user| hosts(&user.rights));
     add_column("max connections", |user| Some(user.rights.max_connections?.to_string()));
+    add_column("token expires", token_end);
     add_column("old token until", overlap_end);
     table.to_string()
 }
 
 /// The lines of `user show`.
 pub fn user(user: &UserReport) -> String {
-    let overlap = overlap_end(user).map(|end| format!("old token    works until {end}"));
-    lines(user.name.as_str(), &user.rights) + &overlap.unwrap_or_default()
+    let mut text = lines(user.name.as_str(), &user.rights);
+    text.extend(user.no_token.then_some("token        none\n"));
+    text.extend(user.expires_ms.map(|end| format!("expires      {}\n", date(end))));
+    text.extend(overlap_end(user).map(|end| format!("old token    works until {end}")));
+    text
 }
 
 /// The lines of `user whoami`.
@@ -87,12 +91,28 @@ pub fn sentence(UserReport { name, rights, .. }: &UserReport) -> String {
     format!("{name} may {}.", parts.join("; "))
 }
 
+/// What a new user may do, and for how long.
+pub fn addition(user: &UserReport) -> String {
+    let token = match user.expires_ms {
+        Some(end) => format!(" Its token expires at {}.", date(end)),
+        None if user.no_token => " It has no token.".into(),
+        None => String::new(),
+    };
+    sentence(user) + &token
+}
+
 /// What a rotation has done.
 pub fn rotation(user: &UserReport, overlap: Duration) -> String {
+    let new = match user.expires_ms {
+        Some(end) => format!("a new token, which expires at {}", date(end)),
+        None if user.no_token => "no token now".into(),
+        None => "a new token".into(),
+    };
     let old = overlap_end(user).map_or("no longer works".into(), |end| {
-        format!("works for {} more, until {end}", humantime::format_duration(overlap))
+        // An old token that expires sooner has less than the overlap.
+        format!("works for {} more at most, until {end}", humantime::format_duration(overlap))
     });
-    format!("{} has a new token. The old one {old}.", user.name)
+    format!("{} has {new}. The old one {old}.", user.name)
 }
 
 /// The patterns of a right, if it has any.
@@ -112,8 +132,17 @@ fn role(rights: &Rights) -> String {
     rights.role.map_or("none".into(), |role| role.to_string())
 }
 
-/// The time, to the second, at which the token before the last rotation stops working.
+/// The time at which the token before the last rotation stops working.
 fn overlap_end(user: &UserReport) -> Option<String> {
-    let time = rfc3339(user.previous_token_until_ms?.saturating_mul(1000));
-    Some(format!("{}Z", time.split('.').next()?))
+    user.previous_token_until_ms.map(date)
+}
+
+fn token_end(user: &UserReport) -> Option<String> {
+    user.expires_ms.map(date).or_else(|| user.no_token.then(|| "no token".into()))
+}
+
+/// A time in milliseconds, to the second.
+pub fn date(ms: u64) -> String {
+    let time = rfc3339(ms.saturating_mul(1000));
+    format!("{}Z", time.split('.').next().unwrap_or_default())
 }
