@@ -50,6 +50,12 @@ impl TokenDigest {
         token.starts_with(USER_TOKEN_PREFIX).then(|| TokenDigest(Sha256::digest(token).into()))
     }
 
+    /// Hashes a JWT. No user or member cluster has the result, because their tokens have prefixes.
+    #[doc(hidden)]
+    pub fn of_jwt(jwt: &str) -> TokenDigest {
+        TokenDigest(Sha256::digest(jwt).into())
+    }
+
     /// Hashes the token of a user or of a member cluster. Returns `None` for any other text.
     pub fn of_any(token: &str) -> Option<TokenDigest> {
         TokenDigest::of(token).or_else(|| TokenDigest::of_user(token))

@@ -272,8 +272,10 @@ impl Acceptor {
             Err(_) => Err(late()),
         };
         let admitted = refusal.map_or(decoded, Err).and_then(|mut hello| {
-            // Only a node may say where a client is.
-            hello.origin.take_if(|_| config.name != PEER);
+            // Only a node may say who and where a client is.
+            if config.name != PEER {
+                (hello.origin, hello.signed_in) = (None, None);
+            }
             check_peer(config, adapter)?;
             let hello = admit(hello, config, self.handler.cluster())?;
             if config.name != PEER && config.ports.is_out_of_descriptors() {
@@ -313,8 +315,9 @@ fn late() -> Rejection {
 }
 
 fn malformed(error: &FrameError) -> Rejection {
-    Rejection::new(Code::BadRequest, format!("the first frame is malformed: {error}"))
-        .hint("speak the Aqueduct protocol; health checks belong to the http port")
+    Rejection::new(Code::BadRequest, format!("the first frame is malformed: {error}")).hint(
+        "speak the Aqueduct protocol, with a token of at most 16 KiB; health checks belong to the http port",
+    )
 }
 
 fn over_limit(config: &ListenerConfig, hello: &Hello) -> Rejection {

@@ -14,15 +14,16 @@ use super::context::NodeContext;
 use super::credentials::Credentials;
 use super::ports::Ports;
 use super::router::{Router, Services};
+use super::sign_in::verify_jwt;
 use super::{known_monitors, local};
 use crate::adapters::http::{
     self as api, AllowedOrigins, Api, Authenticator, Routes, WithoutToken,
 };
-use crate::core::access::{Principal, unknown_user};
+use crate::core::access::{Client, InternalTokens, Principal, SignIn, unknown_user};
 use crate::core::machine::KeyRecord;
 use crate::support::metrics::Sample;
 use crate::types::{Rejection, TokenDigest};
-use crate::wire::{Hello, Service};
+use crate::wire::{ClientOrigin, Hello, Service};
 
 /// How long a request that lacks a right waits for entries that are not applied yet.
 const CATCH_UP_MAX: Duration = Duration::from_millis(200);
@@ -96,6 +97,7 @@ pub fn run(context: &NodeContext, services: Arc<Services>) -> impl Future<Output
         network: network(api::NAME),
         sqs_network: network(api::sqs::NAME),
         sqs_account: context.settings.effective_sqs_account().into(),
+        issuers: services.issuers.clone(),
         log: services.access.log.clone(),
         connections: services.access.connections.clone(),
         cluster: services.node.identity.cluster,
@@ -178,6 +180,25 @@ impl Authenticator for Tokens {
             let hello = Hello::new(Service::Data, "http");
             let hello = Hello { token: token.into(), member: Some(digest), ..hello };
             services.verify(&hello, &digest).await
+        })
+    }
+
+    fn sign_in<'a>(
+        &'a self,
+        jwt: &'a str,
+    ) -> BoxFuture<'a, Result<(Principal, SignIn), Rejection>> {
+        Box::pin(async move {
+            if let Some(services) = &self.services {
+                return services
+                    .sign_in(jwt, ClientOrigin::new(Client::IN_PROCESS, api::NAME))
+                    .await;
+            }
+            // Nothing acts with this internal token, so no table needs to keep it.
+            let tokens = InternalTokens::default();
+            let sign_in = verify_jwt(self.credentials.issuers(), &tokens, jwt).await?;
+            let dir = self.credentials.settings().data_dir;
+            let monitor = known_monitors::find_user(dir, &sign_in.internal).await?;
+            Ok((monitor, sign_in))
         })
     }
 

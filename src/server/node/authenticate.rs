@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use super::accept::{Connection, PEER};
 use super::router::Services;
-use crate::core::access::{Client, Kind, Principal, Registration, unknown_user};
+use crate::core::access::{Client, Kind, Principal, Registration, SignIn, unknown_user};
 use crate::core::consensus::ClientRoute;
+use crate::core::oidc::is_jwt;
 use crate::core::session::unknown_member_cluster;
 use crate::support::env::Runtime;
 use crate::types::{Code, Rejection, TokenDigest};
@@ -27,6 +28,7 @@ pub async fn review_periodically(services: Arc<Services>) {
         let admin = &services.admin_context;
         access.connections.review(&|token| admin.principal(token), &|token| admin.expired(token));
         access.connections.set_shared(services.node.replica.read(|machine| machine.is_shared()));
+        access.internal_tokens.prune();
         access.log.flush();
     }
 }
@@ -42,32 +44,49 @@ impl Services {
         if hello.member.is_some() {
             self.admin_context.check_released()?;
         }
-        let principal = match hello.member {
-            Some(token) if is_relayed => {
-                self.admin_context.principal(&token).ok_or_else(unknown_member_cluster)
+        let origin = hello.origin.clone().unwrap_or_else(|| ClientOrigin::new(from, *adapter));
+        let found = match hello.member {
+            Some(token) if is_relayed => self.relayed_principal(hello, token),
+            Some(_) if is_jwt(&hello.token) => {
+                // Boxed, so that it does not add to the size of every connection's task.
+                let signed_in = Box::pin(self.sign_in(&hello.token, origin.clone())).await;
+                signed_in.map(|(principal, sign_in)| (principal, Some(sign_in)))
             }
-            Some(token) => self.verify(hello, &token).await,
-            None if *listener == PEER && !acts_for_client => Ok(Principal::Node),
-            None => Ok(Principal::Root),
+            Some(token) => {
+                // The clients of the HTTP API present internal tokens.
+                let sign_in = self.access.internal_tokens.get(&token).map(SignIn::passed_on);
+                self.verify(hello, &token).await.map(|principal| (principal, sign_in))
+            }
+            None if *listener == PEER && !acts_for_client => Ok((Principal::Node, None)),
+            None => Ok((Principal::Root, None)),
         };
-        let direct = || ClientOrigin::new(from, *adapter);
-        let ClientOrigin { addr, adapter, .. } = hello.origin.clone().unwrap_or_else(direct);
+        let ClientOrigin { addr, adapter, .. } = origin;
         // The relaying node logs the refusal, with the client's address.
-        if let Some(refusal) =
-            principal.as_ref().err().filter(|r| !is_relayed && !r.code.retryable())
-        {
+        if let Some(refusal) = found.as_ref().err().filter(|r| !is_relayed && !r.code.retryable()) {
             self.access.log.refused(None, &addr, "connect", refusal);
         }
         let (name, via) = (hello.name.clone(), hello.node.filter(|_| is_relayed));
-        Ok(Client { principal: principal?, token: hello.member, name, addr, adapter, via })
+        let (principal, sign_in) = found?;
+        let token = sign_in.as_ref().map(|sign_in| sign_in.internal.digest).or(hello.member);
+        Ok(Client { principal, token, sign_in, name, addr, adapter, via })
+    }
+
+    /// The principal of a client that another node has admitted with the token `digest`.
+    fn relayed_principal(
+        &self,
+        hello: &Hello,
+        digest: TokenDigest,
+    ) -> Result<(Principal, Option<SignIn>), Rejection> {
+        let enter = |signed_in| self.access.internal_tokens.enter(digest, signed_in);
+        let sign_in = hello.signed_in.as_ref().map(enter).transpose()?.map(SignIn::passed_on);
+        let principal = self.admin_context.principal(&digest).ok_or_else(unknown_member_cluster)?;
+        Ok((principal, sign_in))
     }
 
     /// Enters a client into the node's registry, unless its user has too many connections.
     pub(super) fn register(&self, client: Client, kind: Kind) -> Result<Registration, Rejection> {
-        let (user, addr) = (client.principal.name(), client.addr.clone());
-        let registered = self.access.connections.register(client, kind, self.sessions_max);
-        registered
-            .inspect_err(|why| self.access.log.refused(Some(user.as_str()), &addr, "connect", why))
+        let registered = self.access.connections.register(client.clone(), kind, self.sessions_max);
+        registered.inspect_err(|why| self.access.log.refused_client(&client, "connect", why))
     }
 
     /// The principal of a token that a client has presented to this node.

@@ -15,6 +15,7 @@ use super::token::Secret;
 use super::{listeners, telemetry};
 use crate::adapters::http::AllowedOrigins;
 use crate::adapters::webhook::{self, AllowList, Policy};
+use crate::core::oidc::Issuers;
 use crate::support::env::{Watch, WatchSender, watch};
 use crate::support::log::{error, info, warn};
 use crate::support::tls::{NodeTls, TlsError, TlsMode};
@@ -26,6 +27,7 @@ pub struct Credentials(Arc<Inner>);
 struct Inner {
     tls: NodeTls,
     webhooks: webhook::Handle,
+    issuers: Issuers,
     /// By the keys of the adapters' listeners.
     adapter_tokens: BTreeMap<&'static str, (WatchSender<String>, Watch<String>)>,
     current: (WatchSender<Current>, Watch<Current>),
@@ -83,6 +85,7 @@ impl Credentials {
         webhooks.set_policy(webhook_policy(&settings)?);
         Ok(Credentials(Arc::new(Inner {
             webhooks,
+            issuers: Issuers::none(),
             adapter_tokens: adapter_tokens(&settings)?
                 .into_iter()
                 .map(|(key, token)| (key, watch(token)))
@@ -105,6 +108,11 @@ impl Credentials {
     /// The webhooks of this node, which follow the settings in force.
     pub fn webhooks(&self) -> &webhook::Handle {
         &self.0.webhooks
+    }
+
+    /// The issuers whose JWTs this node accepts.
+    pub fn issuers(&self) -> &Issuers {
+        &self.0.issuers
     }
 
     /// The token of the adapter behind the listener `key`, if it has a token file.

@@ -1,4 +1,5 @@
-//! The file `monitors` in the data directory: the digests of the tokens that may read `/metrics`.
+//! The file `monitors` in the data directory: the digests of the tokens that may read `/metrics`, and
+//! the users whose JWTs may.
 //!
 //! A node that is quarantined, or whose disk is full, cannot read its users. Its metrics raise the alerts
 //! about just that, so it goes by this file. Those metrics name no channel, proxy or user.
@@ -10,7 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::task::spawn_blocking;
 
 use super::router::Services;
-use crate::core::access::Principal;
+use crate::core::access::{InternalToken, Principal, takes_jwts};
 use crate::support::env::disk::{Disk, RealDisk};
 use crate::support::log::debug;
 use crate::types::{Code, Name, Rejection, Rights, Timestamp, TokenDigest, User, UserRole};
@@ -39,7 +40,7 @@ pub async fn save_periodically(services: Arc<Services>, dir: PathBuf) {
     }
 }
 
-/// A line for each valid token of a user with a role. Each role includes that of a monitor.
+/// A line for each user with a role, and for each of its valid tokens. Each role includes that of a monitor.
 fn listed(services: &Services) -> String {
     let tokens: Vec<_> = services.node.replica.read(|machine| {
         let users = machine.users().filter(|user| user.rights.role.is_some());
@@ -52,7 +53,17 @@ fn listed(services: &Services) -> String {
     });
     let valid =
         tokens.iter().filter(|(token, _)| services.admin_context.principal(token).is_some());
-    valid.map(|(token, end)| line(token, *end)).collect()
+    let mut text: String = valid.map(|(token, end)| line(token, *end)).collect();
+    services.node.replica.read(|machine| {
+        let users =
+            machine.users().filter(|user| user.rights.role.is_some() && takes_jwts(machine));
+        text.extend(users.map(|user| user_line(&user.name) + "\n"));
+    });
+    text
+}
+
+fn user_line(name: &Name) -> String {
+    format!("user {name}")
 }
 
 /// The digest, and for a token that ends the date of that in milliseconds.
@@ -73,9 +84,23 @@ fn admits(text: &str, token: &TokenDigest, now: Duration) -> bool {
 
 /// A monitor, if the file in `dir` lists this token and it has not ended.
 pub async fn find(dir: PathBuf, token: TokenDigest) -> Result<Principal, Rejection> {
-    let text = spawn_blocking(move || read(&dir)).await;
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-    if !text.is_ok_and(|text| admits(&text, &token, now)) {
+    monitor_if(dir, token, |text| admits(text, &token, now)).await
+}
+
+/// A monitor, if the file in `dir` lists the user of a verified JWT.
+pub async fn find_user(dir: PathBuf, token: &InternalToken) -> Result<Principal, Rejection> {
+    let wanted = user_line(&token.signed_in.user);
+    monitor_if(dir, token.digest, |text| text.lines().any(|line| line == wanted)).await
+}
+
+async fn monitor_if(
+    dir: PathBuf,
+    token: TokenDigest,
+    is_listed: impl FnOnce(&str) -> bool,
+) -> Result<Principal, Rejection> {
+    let text = spawn_blocking(move || read(&dir)).await;
+    if !text.is_ok_and(|text| is_listed(&text)) {
         let message =
             "this node is out of service, and knows no monitor with this token, or it has expired";
         return Err(Rejection::new(Code::Unauthorized, message)

@@ -41,6 +41,7 @@ mod router;
 mod schedules;
 mod server;
 mod serving;
+mod sign_in;
 mod signals;
 mod sockets;
 mod supervisor;

@@ -14,6 +14,7 @@ use super::pacing::{Direction, Pacers};
 use crate::adapters::http::{self, sqs};
 use crate::core::access::{Access, Client, Kind, Principal};
 use crate::core::consensus::{ClientRoute, Member, serve_peer};
+use crate::core::oidc::Issuers;
 use crate::core::session;
 use crate::core::storage::Identity;
 use crate::operations::admin::{AdminContext, AdminHandler, Caller, UnavailableHandler};
@@ -38,6 +39,7 @@ pub struct Services {
     /// members.
     pub sessions_max: usize,
     pub access: Access,
+    pub issuers: Issuers,
     /// Has [`limits::VERIFICATIONS_MAX`] permits.
     pub verifications: Semaphore,
     pub pacers: Pacers,
@@ -114,9 +116,11 @@ impl Services {
     async fn relay_to<S: ByteStream + Sync>(
         &self,
         leader: &Member,
-        connection: Connection<S>,
+        mut connection: Connection<S>,
         client: Client,
     ) {
+        connection.hello.member = client.token;
+        connection.hello.signed_in = client.signed_in().cloned();
         let origin = ClientOrigin::new(&client.addr, &client.adapter);
         let registration = match self.register(client, Kind::Relay) {
             Ok(registration) => registration,

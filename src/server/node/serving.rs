@@ -220,6 +220,7 @@ impl RunningNode {
             connections: ConnectionCounts::default(),
             sessions_max: context.connections_max,
             access: access.clone(),
+            issuers: credentials.issuers().clone(),
             verifications: Semaphore::new(limits::VERIFICATIONS_MAX),
             pacers: Default::default(),
             room: Room::new(limits::REQUESTS_BYTES_MIN),

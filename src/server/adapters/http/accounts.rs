@@ -1,6 +1,7 @@
 //! Accounts: the in-process clients, and other state, that the requests with one token share.
 
 use std::any::Any;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use tokio::sync::watch;
 use super::error::no_leader;
 use super::{Options, limits};
 use crate::client::{self, AdminClient, AdminOptions, Client};
-use crate::core::access::{self, Principal, unknown_user};
+use crate::core::access::{self, InternalToken, Principal, unknown_user};
 use crate::support::env::TokioRuntime;
 use crate::transport::Network;
 use crate::types::limits::CONSUMERS_PER_SESSION_MAX;
@@ -24,6 +25,34 @@ const UNUSED_MAX: Duration = Duration::from_secs(600);
 const CONSUMERS_MAX: usize = CONSUMERS_PER_SESSION_MAX / 2;
 /// The address of an account's clients in logs and listings.
 const ADDRESS: &str = access::Client::IN_PROCESS;
+
+/// The token with which an account acts.
+pub enum AccountToken<'a> {
+    Root,
+    User(TokenDigest, Cow<'a, str>),
+    /// For the JWTs of one identity. The account keeps it valid.
+    Internal(Arc<InternalToken>),
+}
+
+impl AccountToken<'_> {
+    fn digest(&self) -> Option<&TokenDigest> {
+        match self {
+            AccountToken::Root => None,
+            AccountToken::User(digest, _) => Some(digest),
+            AccountToken::Internal(internal) => Some(&internal.digest),
+        }
+    }
+
+    fn into_owned(self) -> AccountToken<'static> {
+        match self {
+            AccountToken::Root => AccountToken::Root,
+            AccountToken::User(digest, text) => {
+                AccountToken::User(digest, text.into_owned().into())
+            }
+            AccountToken::Internal(internal) => AccountToken::Internal(internal),
+        }
+    }
+}
 
 /// The accounts of a node, by the digest of their token. Root's has none.
 pub struct Accounts {
@@ -50,8 +79,8 @@ impl Accounts {
     }
 
     /// The account of an authenticated request.
-    pub fn of(&self, principal: &Principal, token: Option<(TokenDigest, &str)>) -> Arc<Account> {
-        let (digest, mut open) = (token.map(|(digest, _)| digest), self.open.lock());
+    pub fn of(&self, principal: &Principal, token: AccountToken) -> Arc<Account> {
+        let (digest, mut open) = (token.digest().copied(), self.open.lock());
         if open.get_mut(&digest).is_some_and(|entry| !entry.follow(Some(principal))) {
             open.remove(&digest);
         }
@@ -60,7 +89,7 @@ impl Accounts {
                 options: self.options.clone(),
                 name: self.clients.0,
                 network: self.clients.1.clone(),
-                token: token.map(|(digest, text)| (digest, text.into())),
+                token: token.into_owned(),
                 clients: Mutex::default(),
                 connecting: tokio::sync::Mutex::default(),
                 state: StateMap::default(),
@@ -118,7 +147,7 @@ pub struct Account {
     /// The name of its clients in logs and listings.
     pub(super) name: &'static str,
     pub(super) network: Network,
-    token: Option<(TokenDigest, String)>,
+    token: AccountToken<'static>,
     /// Each has one reference more than it has consumers.
     clients: Mutex<Vec<Arc<Client>>>,
     connecting: tokio::sync::Mutex<()>,
@@ -154,12 +183,16 @@ impl Account {
     }
 
     pub(super) fn digest(&self) -> Option<&TokenDigest> {
-        self.token.as_ref().map(|(digest, _)| digest)
+        self.token.digest()
     }
 
     /// The token of in-process clients. It is empty for root.
     pub(super) fn token(&self) -> &str {
-        self.token.as_ref().map_or("", |(_, text)| text)
+        match &self.token {
+            AccountToken::Root => "",
+            AccountToken::User(_, text) => text,
+            AccountToken::Internal(internal) => &internal.token,
+        }
     }
 
     /// Completes when the user has lost its token or a right.

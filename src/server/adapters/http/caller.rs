@@ -7,13 +7,16 @@ use axum::extract::FromRequestParts;
 use axum::http::Method;
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
+use futures::future::OptionFuture;
 use tokio::sync::watch;
 
-use super::accounts::{Account, Accounts};
+use super::accounts::{Account, AccountToken, Accounts};
 use super::extract::wants_stream;
+use super::jwt::{self, LastJwt};
 use super::{Api, ApiError, Authenticator, Peer, WithoutToken, browser, limits, query, token};
 use crate::client::{AdminClient, AdminOptions};
-use crate::core::access::{Need, Principal};
+use crate::core::access::{Need, Principal, SignIn};
+use crate::core::oidc::is_jwt;
 use crate::transport::Network;
 use crate::types::{Code, Name, Rejection, TokenDigest};
 
@@ -24,6 +27,8 @@ pub struct Caller {
     principal: Principal,
     /// What root has presented. Its requests share one account, whichever client token they have.
     root_token: Option<Arc<str>>,
+    /// Set if the request has a JWT. Its account outlives that.
+    sign_in: Option<SignIn>,
     account: Arc<Account>,
     peer: Arc<Peer>,
     room: Room,
@@ -100,7 +105,8 @@ impl Caller {
         let peer = peer.ok_or_else(|| ApiError::malformed("the request has no connection"))?;
         // `/metrics` does not come this way, so a monitor can raise the alert about the hold.
         let is_root = |token| api.options().authenticator.is_root(token);
-        if token.is_some_and(|token| TokenDigest::of_user(token).is_some() && !is_root(token)) {
+        let is_users = |token| TokenDigest::of_user(token).is_some() || is_jwt(token);
+        if token.is_some_and(|token| is_users(token) && !is_root(token)) {
             (api.options().check_released)()?;
         }
         let stopping = api.0.stopping.subscribe();
@@ -109,22 +115,38 @@ impl Caller {
         }
         let (options, log) = (api.options(), &api.options().log);
         let presented = token.unwrap_or_default();
-        let (principal, token) =
-            authenticate(&*options.authenticator, options.without_token, parts, token)
-                .await
-                .inspect_err(|why| match why.code.retryable() || is_probe(parts, why) {
-                    true => {}
-                    false => log.refused(None, &peer.addr, "use the HTTP API", why),
-                })?;
+        let Sender { principal, token, sign_in } = authenticate(
+            &*options.authenticator,
+            options.without_token,
+            parts,
+            token,
+            &peer.last_jwt,
+        )
+        .await
+        .inspect_err(|why| match why.code.retryable() || is_probe(parts, why) {
+            true => {}
+            false => log.refused(None, &peer.addr, "use the HTTP API", why),
+        })?;
         let places = (&options.connections, options.connections_max);
-        peer.admit(places, &principal, accounts.name(), &parts.headers).inspect_err(|why| {
-            log.refused(Some(principal.name().as_str()), &peer.addr, "connect", &why.message);
+        let sender = (&principal, sign_in.as_ref());
+        peer.admit(places, sender, accounts.name(), &parts.headers).inspect_err(|why| {
+            let (user, identity) = (principal.name(), sign_in.as_ref().map(SignIn::identity));
+            log.refused_as((Some(user.as_str()), identity), &peer.addr, "connect", &why.message);
         })?;
         let account = accounts.of(&principal, token);
         let root_token = (principal == Principal::Root).then(|| presented.into());
         let room = principal.share_of(&options.room);
         peer.set_share(room.clone());
-        Ok(Caller { api: api.clone(), principal, root_token, account, peer, room, stopping })
+        Ok(Caller {
+            api: api.clone(),
+            principal,
+            root_token,
+            sign_in,
+            account,
+            peer,
+            room,
+            stopping,
+        })
     }
 
     /// Its share of the node's memory for requests.
@@ -182,7 +204,8 @@ impl Caller {
         let latest = self.account.digest().and_then(|d| options.authenticator.principal(d));
         latest.as_ref().unwrap_or(&self.principal).decide(need).map_err(|why| {
             let user = self.principal.name();
-            options.log.refused(Some(user.as_str()), &self.peer.addr, "an HTTP request", &why);
+            let sender = (Some(user.as_str()), self.sign_in.as_ref().map(SignIn::identity));
+            options.log.refused_as(sender, &self.peer.addr, "an HTTP request", &why);
             why.into()
         })
     }
@@ -209,8 +232,11 @@ impl Caller {
                 None => std::future::pending().await,
             }
         };
+        let expired =
+            OptionFuture::from(self.sign_in.as_ref().map(|jwt| Box::pin(jwt::ended(jwt))));
         tokio::select! { biased;
             reason = self.account.ended() => reason,
+            Some(reason) = expired => reason,
             () = replaced => token_replaced(),
             () = self.peer.input_ended() => hung_up(),
             _ = stopping.wait_for(|stopping| *stopping) => stopped(),
@@ -232,10 +258,9 @@ pub async fn admit_monitor(
     without_token: WithoutToken,
     request: &Parts,
 ) -> Result<(), Rejection> {
-    let token = token::bearer(request);
-    let (principal, _) =
-        authenticate(authenticator, without_token, request, token.as_deref()).await?;
-    principal.decide(Need::Monitor)
+    let (token, last_jwt) = (token::bearer(request), LastJwt::default());
+    let sender = authenticate(authenticator, without_token, request, token.as_deref(), &last_jwt);
+    sender.await?.principal.decide(Need::Monitor)
 }
 
 fn token_replaced() -> Rejection {
@@ -253,13 +278,48 @@ fn stopped() -> Rejection {
     Rejection::new(Code::ShuttingDown, "this node is stopping").hint("use another node")
 }
 
-/// The principal of a request, and its token unless it is root.
+/// Who has sent a request.
+struct Sender<'a> {
+    principal: Principal,
+    token: AccountToken<'a>,
+    sign_in: Option<SignIn>,
+}
+
+impl Sender<'_> {
+    fn root() -> Self {
+        Sender { principal: Principal::Root, token: AccountToken::Root, sign_in: None }
+    }
+}
+
+/// The sender of a request with a JWT.
+async fn sign_in(
+    authenticator: &dyn Authenticator,
+    jwt: &str,
+    last_jwt: &LastJwt,
+) -> Result<Sender<'static>, Rejection> {
+    let recalled = last_jwt
+        .recall(jwt)
+        .and_then(|sign_in| Some((authenticator.principal(&sign_in.internal.digest)?, sign_in)));
+    let (principal, sign_in) = match recalled {
+        Some(recalled) => recalled,
+        None => {
+            let verified = authenticator.sign_in(jwt).await?;
+            last_jwt.remember(jwt, &verified.1);
+            verified
+        }
+    };
+    let token = AccountToken::Internal(sign_in.internal.clone());
+    Ok(Sender { principal, token, sign_in: Some(sign_in) })
+}
+
+/// The sender of a request. `last_jwt` is that of its connection.
 async fn authenticate<'a>(
     authenticator: &dyn Authenticator,
     without_token: WithoutToken,
     request: &Parts,
     token: Option<&'a str>,
-) -> Result<(Principal, Option<(TokenDigest, &'a str)>), Rejection> {
+    last_jwt: &LastJwt,
+) -> Result<Sender<'a>, Rejection> {
     let is_open = !authenticator.requires_token();
     if is_open && without_token == WithoutToken::Nobody {
         let message = "the HTTP API is off, because other machines can reach this port and the \
@@ -268,14 +328,19 @@ async fn authenticate<'a>(
             .hint("set client_token_file on the node, or bind `http` to loopback"));
     }
     if token.is_some_and(|token| authenticator.is_root(token)) {
-        return Ok((Principal::Root, None));
+        return Ok(Sender::root());
+    }
+    // Also at a node without a client token, which takes any other text for root's.
+    if let Some(jwt) = token.filter(|token| is_jwt(token)) {
+        return sign_in(authenticator, jwt, last_jwt).await;
     }
     if let Some((token, digest)) = token.and_then(|t| Some((t, TokenDigest::of_user(t)?))) {
         let principal = match authenticator.principal(&digest) {
             Some(principal) => principal,
             None => authenticator.verify(token).await?,
         };
-        return Ok((principal, Some((digest, token))));
+        let token = AccountToken::User(digest, token.into());
+        return Ok(Sender { principal, token, sign_in: None });
     }
     let message = match token {
         Some(token) if TokenDigest::of(token).is_some() => {
@@ -283,7 +348,7 @@ async fn authenticate<'a>(
         }
         _ if is_open => {
             return browser::check(&request.headers, without_token, &authenticator.origins())
-                .map(|()| (Principal::Root, None));
+                .map(|()| Sender::root());
         }
         Some(_) => "a wrong token was presented",
         None if token::anywhere(request).is_some() => {
@@ -301,32 +366,66 @@ async fn authenticate<'a>(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+
     use futures::future::BoxFuture;
 
     use super::WithoutToken::{Nobody, ThisMachine};
     use super::*;
     use crate::adapters::http::AllowedOrigins;
-    use crate::core::access::unknown_user;
+    use crate::core::access::{InternalTokens, unknown_user};
     use crate::core::machine::KeyRecord;
+    use crate::types::{Identity, Rights, User};
+    use crate::wire::SignedIn;
 
-    /// A node without users, and with this client token.
-    struct Node(Option<&'static str>);
+    /// A node whose only user, `ops`, has the JWTs that end in `good`.
+    #[derive(Default)]
+    struct Node {
+        client_token: Option<&'static str>,
+        tokens: InternalTokens,
+        verifications: AtomicUsize,
+        has_expired: Arc<AtomicBool>,
+    }
+
+    fn jwt(claims: &str, signature: &str) -> String {
+        format!("eyJhbGciOiJSUzI1NiJ9.{claims}.{signature}")
+    }
 
     impl Authenticator for Node {
         fn requires_token(&self) -> bool {
-            self.0.is_some()
+            self.client_token.is_some()
         }
 
         fn is_root(&self, token: &str) -> bool {
-            self.0 == Some(token)
+            self.client_token == Some(token)
         }
 
         fn root_refused(&self, _: &str) -> BoxFuture<'static, ()> {
             Box::pin(std::future::pending())
         }
 
-        fn principal(&self, _: &TokenDigest) -> Option<Principal> {
-            None
+        fn principal(&self, digest: &TokenDigest) -> Option<Principal> {
+            let name = self.tokens.get(digest)?.signed_in.user.clone();
+            Some(Principal::User(Arc::new(User::new(name, Rights::default(), *digest))))
+        }
+
+        fn sign_in<'a>(
+            &'a self,
+            jwt: &'a str,
+        ) -> BoxFuture<'a, Result<(Principal, SignIn), Rejection>> {
+            Box::pin(async move {
+                self.verifications.fetch_add(1, Relaxed);
+                let (has_expired, is_good) = (self.has_expired.clone(), jwt.ends_with("good"));
+                let check = move || match is_good && !has_expired.load(Relaxed) {
+                    true => Ok(()),
+                    false => Err(Rejection::new(Code::Unauthorized, "not valid")),
+                };
+                check()?;
+                let (user, identity) =
+                    (Name::new("ops").unwrap(), Identity::new("corp", "1", "ann"));
+                let internal = self.tokens.issue(SignedIn { user, identity })?;
+                Ok((self.principal(&internal.digest).unwrap(), SignIn::verified(internal, check)))
+            })
         }
 
         fn verify<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Principal, Rejection>> {
@@ -349,7 +448,9 @@ mod tests {
     #[tokio::test]
     async fn root_is_admitted_by_its_token_or_by_an_open_node() {
         let unknown_user = format!("Bearer aqu_{}", "0".repeat(64));
+        let bad_jwt = format!("Bearer {}", jwt("e30", "evil"));
         for (client_token, serves, header, refusal) in [
+            (None, ThisMachine, Some(bad_jwt.as_str()), Some(Code::Unauthorized)),
             (None, ThisMachine, None, None),
             (None, ThisMachine, Some(unknown_user.as_str()), Some(Code::Unauthorized)),
             (None, Nobody, None, Some(Code::NotAllowed)),
@@ -364,9 +465,36 @@ mod tests {
                 .headers
                 .extend(header.map(|text| (AUTHORIZATION, text.as_bytes().try_into().unwrap())));
             let token = token::bearer(&request);
-            let outcome =
-                authenticate(&Node(client_token), serves, &request, token.as_deref()).await;
+            let (node, last_jwt) = (Node { client_token, ..Node::default() }, LastJwt::default());
+            let outcome = authenticate(&node, serves, &request, token.as_deref(), &last_jwt).await;
             assert_eq!(outcome.err().map(|why| why.code), refusal, "{client_token:?} {header:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_connection_verifies_a_jwt_once_while_that_is_valid() {
+        let (node, last_jwt) = (Node::default(), LastJwt::default());
+        let mut digests = Vec::new();
+        for (claims, verifications) in [("e30", 1), ("e30", 1), ("e31", 2), ("e31", 2)] {
+            let sender = sign_in(&node, &jwt(claims, "good"), &last_jwt).await.unwrap();
+            assert_eq!(node.verifications.load(Relaxed), verifications);
+            digests.push(sender.sign_in.unwrap().internal.digest);
+        }
+        assert!(digests.iter().all(|digest| *digest == digests[0]), "a new JWT has a new account");
+        for other in ["evil", "goo", "good2"] {
+            assert!(sign_in(&node, &jwt("e31", other), &last_jwt).await.is_err(), "{other}");
+        }
+        node.has_expired.store(true, Relaxed);
+        assert!(sign_in(&node, &jwt("e31", "good"), &last_jwt).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_waiting_request_ends_with_its_jwt() {
+        let node = Node::default();
+        let (_, sign_in) = node.sign_in(&jwt("e30", "good")).await.unwrap();
+        let mut ended = std::pin::pin!(jwt::ended(&sign_in));
+        assert!(futures::FutureExt::now_or_never(ended.as_mut()).is_none());
+        node.has_expired.store(true, Relaxed);
+        assert_eq!(ended.await.code, Code::Unauthorized);
     }
 }

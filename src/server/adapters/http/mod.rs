@@ -9,7 +9,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `caller`, `token`, `browser`, `cors`, `peer` | who sends a request, and whether it is admitted |
+//! | `caller`, `token`, `jwt`, `browser`, `cors`, `peer` | who sends a request, and whether it is admitted |
 //! | `accounts` | the clients that the requests of one user share |
 //! | `extract`, `query`, `prefer`, `body`, `coding`, `limits` | reading requests |
 //! | `wait` | waiting for a job or a subject |
@@ -21,7 +21,7 @@
 //! Design:
 //! - The requests with one token share an *account*: in-process clients, and a lane for each
 //!   channel. So concurrent requests share log entries, and only the first costs the commit that
-//!   opens a lane.
+//!   opens a lane. The JWTs of one identity count as one token.
 //! - An administrative request gets an in-process connection of its own, so that the access log has
 //!   its address. A request that waits closes it meanwhile.
 //! - A handler checks the caller's right before it reads the body, and the leader checks again.
@@ -40,6 +40,7 @@ mod cors;
 mod error;
 mod event;
 mod extract;
+mod jwt;
 pub mod limits;
 mod long_answer;
 mod openapi;
@@ -76,8 +77,9 @@ pub use self::error::ApiError;
 pub(crate) use self::long_answer::in_pieces;
 pub use self::peer::Peer;
 pub use self::query::shown_path;
-use crate::core::access::{AccessLog, Connections, Principal};
+use crate::core::access::{AccessLog, Connections, Principal, SignIn};
 use crate::core::machine::KeyRecord;
+use crate::core::oidc::Issuers;
 use crate::core::waits::Waits;
 use crate::support::env::OneAtATime;
 use crate::transport::Network;
@@ -104,6 +106,9 @@ pub trait Authenticator: Send + Sync + 'static {
     }
     /// The owner of a token that this node does not know, according to the leader.
     fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Principal, Rejection>>;
+    /// Verifies a JWT, and finds its user.
+    fn sign_in<'a>(&'a self, jwt: &'a str)
+    -> BoxFuture<'a, Result<(Principal, SignIn), Rejection>>;
     /// An access key, as far as this node has applied the log.
     fn access_key(&self, id: &str) -> Option<Arc<KeyRecord>>;
     /// The origins whose pages need no token where programs need none.
@@ -121,6 +126,8 @@ pub struct Options {
     pub sqs_network: Network,
     /// The account in the URLs and ARNs of queues.
     pub sqs_account: String,
+    /// The issuers whose JWTs the node accepts.
+    pub issuers: Issuers,
     pub log: AccessLog,
     pub connections: Connections,
     pub cluster: ClusterId,

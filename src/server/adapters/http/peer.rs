@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, SetOnce};
 
 use super::ApiError;
-use crate::core::access::{Client, Connections, Kind, Principal, Registration};
+use super::jwt::LastJwt;
+use crate::core::access::{Client, Connections, Kind, Principal, Registration, SignIn};
 
 /// How much of `User-Agent` is the name of a connection.
 const NAME_BYTES_MAX: usize = 64;
@@ -18,6 +19,7 @@ const NAME_BYTES_MAX: usize = 64;
 pub struct Peer {
     /// The remote address.
     pub addr: String,
+    pub(super) last_jwt: LastJwt,
     place: OnceLock<Registration>,
     admission: Notify,
     input_ended: SetOnce<()>,
@@ -29,6 +31,7 @@ impl Peer {
     pub fn new(addr: String) -> Peer {
         Peer {
             addr,
+            last_jwt: LastJwt::default(),
             place: OnceLock::new(),
             admission: Notify::new(),
             input_ended: SetOnce::new(),
@@ -83,7 +86,7 @@ impl Peer {
     pub(super) fn admit(
         &self,
         (connections, max): (&Connections, usize),
-        principal: &Principal,
+        (principal, sign_in): (&Principal, Option<&SignIn>),
         adapter: &str,
         headers: &HeaderMap,
     ) -> Result<(), ApiError> {
@@ -95,6 +98,7 @@ impl Peer {
             principal: principal.clone(),
             // Each request has its own token, so the end of one token does not close the connection.
             token: None,
+            sign_in: sign_in.cloned(),
             name: shorten(agent.unwrap_or(adapter), NAME_BYTES_MAX).into(),
             addr: self.addr.clone(),
             adapter: adapter.into(),
@@ -123,7 +127,7 @@ mod tests {
     fn a_place_is_free_again_when_its_connection_ends() {
         let connections = Connections::default();
         let admit = |peer: &Peer| {
-            peer.admit((&connections, 1), &Principal::Root, "http", &HeaderMap::new())
+            peer.admit((&connections, 1), (&Principal::Root, None), "http", &HeaderMap::new())
         };
         let [first, second] = ["a:1", "a:2"].map(|addr| Peer::new(addr.into()));
         admit(&first).unwrap();

@@ -98,7 +98,7 @@ impl<N: Net> Relay<N> {
         leader: &Member,
         client: &Hello,
     ) -> Result<(), Rejection> {
-        self.greet_in_time(env, leader, client, None).await.map(drop)
+        self.greet_in_time(env, leader, client, client.origin.as_ref()).await.map(drop)
     }
 
     async fn greet_in_time<E: Runtime>(
@@ -144,7 +144,8 @@ impl<N: Net> Relay<N> {
             // The leader has only the digest, which does not tell whose token it was meant to be.
             Greeting::Refused(rejection)
                 if rejection.code == Code::UnknownCluster
-                    && TokenDigest::of_user(&client.token).is_some() =>
+                    && (client.signed_in.is_some()
+                        || TokenDigest::of_user(&client.token).is_some()) =>
             {
                 Err(unknown_user())
             }

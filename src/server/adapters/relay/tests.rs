@@ -117,6 +117,38 @@ async fn a_client_talks_to_the_leader_until_it_changes() {
 }
 
 #[tokio::test]
+async fn the_leader_gets_the_identity_and_the_digest_but_no_jwt() {
+    use crate::types::{Identity, Name};
+
+    let net = MemNet::new("client");
+    let mut listener = net.host("node2").listen("node2:1").await.unwrap();
+    let (node, cluster, token) = (NodeId(1), ClusterId(7), "secret".into());
+    let relay = Relay { net: net.host("node1"), node, cluster, token, incarnation: 3 };
+    let (user, identity) = (Name::new("ops").unwrap(), Identity::new("corp", "17", "ann"));
+    let client = Hello {
+        token: "eyJ.claims.signature".into(),
+        member: Some(TokenDigest::of_new_user([1; 32]).1),
+        origin: Some(ClientOrigin::new("192.0.2.1:5", "tls")),
+        signed_in: Some(crate::wire::SignedIn { user, identity }),
+        ..Hello::new(Service::Data, "c")
+    };
+    // As a leader of protocol 18 answers, which reads only the digest.
+    let refusal = Greeting::Refused(Rejection::new(Code::UnknownCluster, "no such token"));
+    let answering = async {
+        let (stream, _) = listener.accept().await.unwrap();
+        let (mut reader, mut writer) = split(stream, limits::FRAME_BYTES_MAX);
+        let frame = reader.read().await.unwrap().unwrap();
+        writer.write([refusal.encode().into()]).await.unwrap();
+        (Hello::decode(frame.kind, frame.body).unwrap(), reader, writer)
+    };
+    let (env, leader) = (TokioRuntime::new(), member(2));
+    let (verified, (heard, ..)) = tokio::join!(relay.verify(&env, &leader, &client), answering);
+    assert_eq!((heard.member, heard.signed_in), (client.member, client.signed_in));
+    assert_eq!(heard.token, "secret");
+    assert_eq!(verified.unwrap_err().code, Code::Unauthorized);
+}
+
+#[tokio::test]
 async fn a_leader_that_does_not_take_the_client_is_no_leader_to_it() {
     let refusals = [
         Rejection::new(Code::ShuttingDown, "stopping"),

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::{Principal, unknown_user};
+use super::sign_in::missing_user;
+use super::{Principal, SignIn, unknown_user};
 use crate::core::machine::{is_reserved_for_others, largest_share};
 use crate::support::env::{Watch, WatchSender, watch};
-use crate::types::{Code, Name, NodeId, Rejection, TokenDigest, advice, limits};
+use crate::types::{Code, Identity, Name, NodeId, Rejection, TokenDigest, advice, limits};
+use crate::wire::SignedIn;
 
 /// An authenticated client.
 #[derive(Debug, Clone)]
@@ -18,6 +20,8 @@ pub struct Client {
     pub principal: Principal,
     /// The digest of its token, unless it is root or a node.
     pub token: Option<TokenDigest>,
+    /// Set if it has presented a JWT. `token` is then the digest of the internal token.
+    pub sign_in: Option<SignIn>,
     /// The name that it gave itself.
     pub name: String,
     pub addr: String,
@@ -30,6 +34,21 @@ pub struct Client {
 impl Client {
     /// The address of a client that runs inside the node.
     pub const IN_PROCESS: &str = "in-process";
+
+    /// Whom its JWT stands for, if it has presented one.
+    pub fn signed_in(&self) -> Option<&SignedIn> {
+        self.sign_in.as_ref().map(|sign_in| &sign_in.internal.signed_in)
+    }
+
+    /// Who it is, if it has presented a JWT.
+    pub fn identity(&self) -> Option<&Identity> {
+        self.sign_in.as_ref().map(SignIn::identity)
+    }
+
+    /// The rejection for a user whose token no longer has a principal.
+    pub fn unknown_user(&self) -> Rejection {
+        self.signed_in().map_or_else(unknown_user, |signed_in| missing_user(&signed_in.user))
+    }
 
     /// Whether it speaks the native protocol over a network. Otherwise it runs inside a node, such as
     /// the client with which a node serves HTTP.
@@ -156,8 +175,8 @@ impl Entry {
 
     /// Follows a change of the connection's principal; `None` if its token is no longer valid.
     fn update(&mut self, now: Option<&Principal>) {
+        let Some(now) = now else { return self.close.set(Some(revoked(&self.client))) };
         let before = &mut self.client.principal;
-        let Some(now) = now else { return self.close.set(Some(revoked(before))) };
         if now == before {
             return;
         }
@@ -233,7 +252,7 @@ impl Connections {
         self.0.lock().open.get(&number).map(|entry| entry.close.set(Some(reason))).is_some()
     }
 
-    /// Closes the connections whose token is no longer valid, and the sessions whose principal has
+    /// Closes the connections whose token or JWT is no longer valid, and the sessions whose principal has
     /// lost a right. `principal_of` is asked once for each token. `expired` has the reason for one that has expired.
     pub fn review(
         &self,
@@ -248,18 +267,21 @@ impl Connections {
                     Err(Some(reason)) => entry.close.set(Some(reason.clone())),
                     now => entry.update(now.as_ref().ok()),
                 }
+                if let Some(Err(reason)) = entry.client.sign_in.as_ref().map(SignIn::check) {
+                    entry.close.set(Some(reason));
+                }
             }
         }
     }
 }
 
-fn revoked(principal: &Principal) -> Rejection {
-    match principal {
-        Principal::Cluster(_) => {
+fn revoked(client: &Client) -> Rejection {
+    match &client.principal {
+        principal @ Principal::Cluster(_) => {
             let message = format!("{principal} was removed, or its token was replaced");
             Rejection::new(Code::UnknownCluster, message)
         }
-        _ => unknown_user(),
+        _ => client.unknown_user(),
     }
 }
 

@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::connections::Client;
-use super::record::Record;
+use super::record::{Record, add_identity};
 use crate::core::system::{Announcer, Bucket, Kind};
 use crate::support::log::{info, warn};
-use crate::types::{Name, Rejection, limits};
+use crate::types::{Identity, Name, Rejection, limits};
 use crate::wire::admin::{AdminServiceRequest as Request, ClusterChange};
 
 /// The arguments of a request that its log line shows. Others may hold tokens or be very long. No erasure
@@ -110,15 +110,39 @@ impl AccessLog {
 
     /// Logs a refusal. `user` is `None` if the client has not proved who it is.
     pub fn refused(&self, user: Option<&str>, addr: &str, what: &str, why: &dyn std::fmt::Display) {
+        self.refused_as((user, None), addr, what, why);
+    }
+
+    /// Logs the refusal of a client that has proved who it is.
+    pub fn refused_client(&self, client: &Client, what: &str, why: &dyn std::fmt::Display) {
+        let user = client.principal.name();
+        self.refused_as((Some(user.as_str()), client.identity()), &client.addr, what, why);
+    }
+
+    /// Like [`AccessLog::refused`], with the identity in the client's JWT.
+    pub fn refused_as(
+        &self,
+        (user, identity): (Option<&str>, Option<&Identity>),
+        addr: &str,
+        what: &str,
+        why: &dyn std::fmt::Display,
+    ) {
         self.1.announce_with(Kind::AccessDenied, user.unwrap_or("unknown"), &|| {
             let reason = shorten(&why.to_string(), SUMMARY_BYTES_MAX).into_owned();
-            json!({ "user": user, "addr": addr, "action": what, "reason": reason })
+            let mut data = json!({ "user": user, "addr": addr, "action": what, "reason": reason });
+            add_identity(&mut data, identity);
+            data
         });
         let most = limits::REFUSALS_LOGGED_MAX;
         if self.0.lock().refusals.allows(most, Instant::now()) {
             // Debug formatting escapes a client's text.
             let (user, why) = (user.unwrap_or("unknown"), why.to_string());
-            warn!(target: "aqueduct::access", user, addr, what, why, "refused");
+            let [issuer, sub, name] = fields(identity);
+            warn!(
+                target: "aqueduct::access",
+                user, addr, what, why,
+                identity.issuer = issuer, identity.sub = sub, identity.name = name, "refused"
+            );
         }
     }
 
@@ -141,23 +165,29 @@ impl AccessLog {
         let code = error.map(|code| code.as_str());
         let still_dropping = record.is_still_dropping.then_some(true);
         let message = if code.is_some() { "change failed" } else { "changed" };
+        let [issuer, sub, name] = fields(client.identity());
         info!(
             target: "aqueduct::access",
-            user, addr, what, code, %old, %new, dropped, still_dropping, events, "{message}"
+            user, addr, what, code, %old, %new, dropped, still_dropping, events,
+            identity.issuer = issuer, identity.sub = sub, identity.name = name, "{message}"
         );
     }
 
     /// Logs an administrative request that has no record, for example because it failed.
-    pub fn changed(&self, user: &str, addr: &str, what: &str, failure: Option<&Rejection>) {
+    pub fn changed(&self, client: &Client, what: &str, failure: Option<&Rejection>) {
+        let user = client.principal.name();
+        let (user, addr) = (user.as_str(), client.addr.as_str());
         if !self.0.lock().allows_change(user, None, Instant::now()) {
             return;
         }
-        match failure.map(|rejection| rejection.code.as_str()) {
-            None => info!(target: "aqueduct::access", user, addr, what, "changed"),
-            Some(code) => {
-                info!(target: "aqueduct::access", user, addr, what, code, "change failed")
-            }
-        }
+        let code = failure.map(|rejection| rejection.code.as_str());
+        let message = if code.is_some() { "change failed" } else { "changed" };
+        let [issuer, sub, name] = fields(client.identity());
+        info!(
+            target: "aqueduct::access",
+            user, addr, what, code,
+            identity.issuer = issuer, identity.sub = sub, identity.name = name, "{message}"
+        );
     }
 
     /// Reports omitted lines. Call it regularly.
@@ -177,6 +207,11 @@ impl AccessLog {
     pub fn refusals(&self) -> u64 {
         self.0.lock().refusals.total
     }
+}
+
+/// The issuer, subject and name for a log line. It escapes texts, and leaves out `None`.
+fn fields(identity: Option<&Identity>) -> [Option<&str>; 3] {
+    identity.map_or([None; 3], |of| [&of.issuer, &of.sub, &of.name].map(|text| Some(text.as_str())))
 }
 
 /// A request for the log: its operation and the names of its objects.

@@ -39,6 +39,7 @@ mod need;
 mod principal;
 mod record;
 mod secret;
+mod sign_in;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -54,12 +55,14 @@ pub use principal::{Principal, unknown_user};
 pub use record::Record;
 pub use secret::new_webhook_secret;
 pub(crate) use secret::random_bytes;
+pub use sign_in::{InternalToken, InternalTokens, SignIn, takes_jwts};
 pub use values::Values;
 
 /// The access state of one node. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
     pub connections: Connections,
+    pub internal_tokens: InternalTokens,
     pub log: AccessLog,
 }
 

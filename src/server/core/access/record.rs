@@ -6,7 +6,7 @@ use super::change::Change;
 use super::connections::Client;
 use super::values::Values;
 use crate::core::system::limits::RECORD_BYTES_MAX;
-use crate::types::{Code, ExpectedLoss};
+use crate::types::{Code, ExpectedLoss, Identity};
 use crate::wire::admin::{
     AdminServiceResponse as Response, Answer, Erased, JobStage, JobsCancelled, SubjectCancelled,
     TimeChange, Transferred, UpgradeFinished,
@@ -149,6 +149,7 @@ impl Record {
             "request": request, "user": client.principal.name(), "addr": client.addr,
             "old": self.old, "new": self.new, "dropped": self.dropped,
         });
+        add_identity(&mut data, client.identity());
         if let Some(events) = self.events {
             data["events"] = events.into();
         }
@@ -171,6 +172,14 @@ impl Record {
         shorten(&mut data);
         data
     }
+}
+
+/// Adds who has acted to an event's data. Control characters are replaced, because their escapes could make
+/// the data too large to be kept.
+pub(super) fn add_identity(data: &mut Value, identity: Option<&Identity>) {
+    let Some(Identity { issuer, sub, name, .. }) = identity else { return };
+    let [issuer, sub, name] = [issuer, sub, name].map(|text| text.replace(char::is_control, "?"));
+    data["identity"] = json!({ "issuer": issuer, "sub": sub, "name": name });
 }
 
 /// Leaves out values until the record fits, the longest first. Who did what always stays.

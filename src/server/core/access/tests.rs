@@ -2,11 +2,15 @@
 //! on a real cluster, in `tests/cluster`.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt;
 
 use super::*;
-use crate::types::{BridgeSpec, Code, MemberCluster, Name, Rights, TokenDigest, User};
+use crate::types::{
+    BridgeSpec, Code, Identity, MemberCluster, Name, Rejection, Rights, TokenDigest, User,
+};
+use crate::wire::SignedIn;
 use crate::wire::admin::{AdminServiceRequest as Request, Target};
 
 fn name(text: &str) -> Name {
@@ -26,7 +30,51 @@ fn user(user: &str, consume: &str, max_connections: Option<u32>) -> Principal {
 fn client(principal: Principal) -> Client {
     let token = (principal != Principal::Root).then(|| token(principal.name().as_str()));
     let (name, addr, adapter) = ("test".into(), "here".into(), "tcp".into());
-    Client { principal, token, name, addr, adapter, via: None }
+    Client { principal, token, sign_in: None, name, addr, adapter, via: None }
+}
+
+/// A client of user `ops` with a JWT, whose check fails once `has_expired` is set.
+fn client_with_jwt(sub: &str, has_expired: &Arc<AtomicBool>) -> Client {
+    let signed_in = SignedIn { user: name("ops"), identity: Identity::new("corp", sub, sub) };
+    let internal = InternalTokens::default().issue(signed_in).unwrap();
+    let (token, has_expired) = (Some(internal.digest), has_expired.clone());
+    let sign_in = SignIn::verified(internal, move || match has_expired.load(Ordering::Relaxed) {
+        true => Err(Rejection::new(Code::Unauthorized, "expired")),
+        false => Ok(()),
+    });
+    Client { token, sign_in: Some(sign_in), ..client(user("ops", "", None)) }
+}
+
+#[test]
+fn a_review_closes_a_connection_whose_jwt_has_ended_or_whose_user_is_gone() {
+    let ops = Some(user("ops", "", None));
+    for kind in [Kind::Data, Kind::Admin, Kind::Relay] {
+        for (expires, principal, words) in [(true, &ops, "expired"), (false, &None, "user 'ops'")] {
+            let (connections, has_expired) = (Connections::default(), Arc::default());
+            let open =
+                connections.register(client_with_jwt("ann", &has_expired), kind, 10).unwrap();
+            connections.review(&|_| ops.clone(), &|_| None);
+            assert_eq!(open.closed().now_or_never(), None);
+            has_expired.store(expires, Ordering::Relaxed);
+            connections.review(&|_| principal.clone(), &|_| None);
+            let reason = open.closed().now_or_never().unwrap();
+            assert!(
+                reason.code == Code::Unauthorized && reason.message.contains(words),
+                "{reason}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_record_names_the_identity_and_fits_whatever_its_characters() {
+    let record = Record::new(Change::of_attach(&name("orders"), &name("billing")), None, None);
+    let data = |sub: &str| record.data(&client_with_jwt(sub, &Arc::default()));
+    let identity = serde_json::json!({ "issuer": "corp", "sub": "<ann>", "name": "<ann>" });
+    assert_eq!(data("<ann>")["identity"], identity);
+    assert_eq!(data("<ann>")["user"], "ops");
+    assert!(data(&"\u{1}".repeat(9_000)).to_string().len() < 2_000);
+    assert!(record.data(&client(Principal::Root)).get("identity").is_none());
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::protocol::{Pending, Session};
 use super::refusals::{permissions_changed_error, unknown_member_cluster};
 use super::view::View;
 use crate::core::access::{
-    AccessLog, Change, Client, Need, Principal, Record, Registration, Values, unknown_user,
+    AccessLog, Change, Client, Need, Principal, Record, Registration, Values,
 };
 use crate::core::machine::{Command, reserved_name, system_is_read_only};
 use crate::types::EventBytes;
@@ -30,8 +30,15 @@ pub struct Caller {
 impl Caller {
     /// Logs a refusal of a message of the kind `what`.
     pub(super) fn log_refusal(&self, what: &str, refusal: &Rejection) {
-        let client = self.registration.client();
-        self.log.refused(Some(client.principal.name().as_str()), &client.addr, what, refusal);
+        self.log.refused_client(self.registration.client(), what, refusal);
+    }
+
+    /// Its user as of now; `None` if it has lost its token, or is no user.
+    fn latest_user(&self, view: &impl View) -> Option<Principal> {
+        match &self.registration.client().sign_in {
+            Some(sign_in) => view.user_of(&sign_in.internal),
+            None => view.principal(&self.user_token()?),
+        }
     }
 
     /// The digest of its token, if it is a user.
@@ -73,11 +80,12 @@ impl Session {
             return Ok(Principal::Cluster(member));
         }
         let Some(caller) = &self.caller else { return Ok(Principal::Root) };
+        let client = caller.registration.client();
         let Some(token) = caller.user_token().filter(|_| need != Need::Nothing) else {
-            return Ok(caller.registration.client().principal.clone());
+            return Ok(client.principal.clone());
         };
-        let refusal = || view.expired(&token).unwrap_or_else(unknown_user);
-        let principal = view.principal(&token).ok_or_else(refusal)?;
+        let refusal = || view.expired(&token).unwrap_or_else(|| client.unknown_user());
+        let principal = caller.latest_user(view).ok_or_else(refusal)?;
         caller.registration.note(&principal);
         Ok(principal)
     }
@@ -152,7 +160,7 @@ impl Session {
         let Some(name) = self.has_appended.then(|| view.channel_name(channel)).flatten() else {
             return Ok(());
         };
-        let latest = self.caller.as_ref().and_then(|caller| view.principal(&caller.user_token()?));
+        let latest = self.caller.as_ref().and_then(|caller| caller.latest_user(view));
         if latest.is_some_and(|user| user.meets(Need::Data(Right::Publish, &name))) {
             return Ok(());
         }

@@ -6,7 +6,7 @@ use super::machine_view::MachineView;
 use super::view::{
     ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
 };
-use crate::core::access::{self, Principal};
+use crate::core::access::{self, InternalToken, Principal};
 use crate::core::delivery::{Cluster, Handle};
 use crate::core::machine::Command;
 use crate::types::{
@@ -102,6 +102,10 @@ impl<C: Cluster> View for LazyView<'_, C> {
     fn expired(&self, token: &TokenDigest) -> Option<Rejection> {
         let now = self.cluster.now();
         self.cluster.read(|machine| access::expired(machine, token, now))
+    }
+
+    fn user_of(&self, token: &InternalToken) -> Option<Principal> {
+        self.cluster.read(|machine| MachineView(machine).user_of(token))
     }
 
     fn channel_name(&self, channel: ChannelId) -> Option<Name> {

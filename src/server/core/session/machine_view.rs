@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::view::{
     ChannelView, ConsumerLimitView, ProxyView, SupplierFilterView, SupplierLimitView, View,
 };
-use crate::core::access::Principal;
+use crate::core::access::{InternalToken, Principal};
 use crate::core::machine::{Command, Lane, Machine};
 use crate::types::{
     ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, QosKey, Rejection, Seq, Side, Start,
@@ -99,6 +99,10 @@ impl View for MachineView<'_> {
 
     fn principal(&self, token: &TokenDigest) -> Option<Principal> {
         Principal::of_token(self.0, token, self.0.stamp())
+    }
+
+    fn user_of(&self, token: &InternalToken) -> Option<Principal> {
+        token.principal(self.0).ok()
     }
 
     fn channel_name(&self, channel: ChannelId) -> Option<Name> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::core::access::Principal;
+use crate::core::access::{InternalToken, Principal};
 use crate::core::machine::Command;
 use crate::types::{
     ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq, Start,
@@ -52,6 +52,9 @@ pub trait View {
 
     /// The user or member cluster whose token has this digest now.
     fn principal(&self, token: &TokenDigest) -> Option<Principal>;
+
+    /// The user that an internal token stands for now.
+    fn user_of(&self, token: &InternalToken) -> Option<Principal>;
 
     /// The refusal of this token, if it has expired.
     fn expired(&self, _: &TokenDigest) -> Option<Rejection> {

@@ -1,17 +1,18 @@
 //! The checks of a hello that need no replicated state.
 
 use super::ListenerConfig;
+use crate::core::oidc::is_jwt;
 use crate::node::credentials::Current;
 use crate::node::token::Secret;
 use crate::operations::admin::{JOINING_NODE, LISTED_NODE};
-use crate::types::{ClusterId, Code, Rejection, TokenDigest, advice};
+use crate::types::{ClusterId, Code, Rejection, TokenDigest, advice, limits};
 use crate::wire::{Hello, Service};
 
 /// The token that a listener asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Requires {
     ClusterToken,
-    /// Or the token of a user or member cluster.
+    /// Or the token of a user or member cluster, or a JWT.
     ClientToken,
     /// For the node's own clients: a hello without a token is root's.
     Nothing,
@@ -84,8 +85,8 @@ pub fn token_replaced(hello: &Hello, config: &ListenerConfig) -> impl Future<Out
     }
 }
 
-/// The token of a user or member cluster is only recognized here, by its form, and its digest is put
-/// into the hello. The router verifies it.
+/// A JWT, or the token of a user or member cluster, is only recognized here, by its form. Its digest is put
+/// into the hello, so that the client is never taken for root. The router verifies it.
 fn check_token(hello: &mut Hello, config: &ListenerConfig) -> Result<(), Rejection> {
     let current = config.ports.credentials.current().peek();
     let (token, hint) = match config.requires {
@@ -98,8 +99,18 @@ fn check_token(hello: &mut Hello, config: &ListenerConfig) -> Result<(), Rejecti
         ),
         Requires::Nothing => (Secret::default(), ""),
     };
-    if config.requires != Requires::ClusterToken {
-        hello.member = TokenDigest::of_any(&hello.token).filter(|_| !token.matches(&hello.token));
+    let is_for_clients = config.requires != Requires::ClusterToken;
+    let jwt = (is_for_clients && is_jwt(&hello.token)).then(|| TokenDigest::of_jwt(&hello.token));
+    if jwt.is_none() && hello.token.len() > limits::TOKEN_BYTES_MAX {
+        let (bytes, max) = (hello.token.len(), limits::TOKEN_BYTES_MAX);
+        let message = format!(
+            "the token has {bytes} bytes, and only a client's JWT may have more than {max}"
+        );
+        return Err(Rejection::new(Code::BadRequest, message).hint(hint));
+    }
+    if is_for_clients {
+        let digest = jwt.or_else(|| TokenDigest::of_any(&hello.token));
+        hello.member = digest.filter(|_| !token.matches(&hello.token));
         if hello.member.is_some() {
             return Ok(());
         }

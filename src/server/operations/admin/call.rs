@@ -4,7 +4,7 @@ use tarpc::context::Context;
 
 use super::context::AdminContext;
 use crate::core::access::Principal;
-use crate::types::Rejection;
+use crate::types::{Identity, Rejection};
 use crate::wire::admin::{
     AdminServiceRequest as Request, AdminServiceResponse as Response, Answer, BackupBegun,
     CallerReport, Members,
@@ -17,6 +17,8 @@ type Answered<T> = Result<Answer<T>, Rejection>;
 pub(super) struct Call<'a> {
     pub admin: &'a AdminContext,
     pub principal: &'a Principal,
+    /// Who the caller is, if it has presented a JWT.
+    pub identity: Option<&'a Identity>,
     pub context: Context,
     /// Whether another member has forwarded the request.
     pub is_forwarded: bool,
@@ -48,7 +50,10 @@ impl Call<'_> {
 
     pub fn whoami(&self) -> CallerReport {
         let principal = self.principal;
-        CallerReport::new(principal.name().to_string(), principal.kind().into(), principal.rights())
+        let (name, kind) = (principal.name().to_string(), principal.kind().into());
+        let mut report = CallerReport::new(name, kind, principal.rights());
+        report.identity = self.identity.cloned();
+        report
     }
 
     /// Has the leader remove this node, then lets the node stop.

@@ -143,6 +143,7 @@ fn client_report(id: ConnectionId, open: ConnectionInfo) -> ConnectionReport {
     let ConnectionInfo { client, kind, age, .. } = open;
     let mut report = ConnectionReport::default();
     (report.id, report.node, report.via) = (id.to_string(), id.node, client.via);
+    report.identity = client.identity().cloned();
     (report.user, report.name) = (client.principal.name().to_string(), client.name);
     (report.addr, report.adapter) = (client.addr, client.adapter);
     report.kind = match kind {

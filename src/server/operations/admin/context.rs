@@ -234,10 +234,13 @@ impl AdminContext {
         &self.0.options.suppliers
     }
 
-    /// The user or member cluster that has this token now, by this node's state.
+    /// The user or member cluster that has this token now, by this node's state. It may be an internal token.
     pub(crate) fn principal(&self, token: &TokenDigest) -> Option<Principal> {
         let now = self.time_for_tokens();
-        self.replica().read(|machine| Principal::of_token(machine, token, now))
+        self.replica().read(|machine| Principal::of_token(machine, token, now)).or_else(|| {
+            let internal = self.access().internal_tokens.get(token)?;
+            self.replica().read(|machine| internal.principal(machine)).ok()
+        })
     }
 
     /// The refusal of this token, if it has expired by this node's state.

@@ -12,7 +12,7 @@ use super::context::AdminContext;
 use super::copies::DAMAGED_NODE;
 use super::founders::LISTED_NODE;
 use super::recording::Recording;
-use crate::core::access::{self, Client, Need, Principal, Visibility};
+use crate::core::access::{self, Client, Need, Principal, SignIn, Visibility};
 use crate::core::consensus::ClientRoute;
 use crate::core::session;
 use crate::support::planted::{Bug, planted};
@@ -91,8 +91,11 @@ impl AdminHandler {
     /// The client's principal as of now.
     fn principal(&self) -> Result<Principal, Rejection> {
         let Some(token) = &self.client.token else { return Ok(self.client.principal.clone()) };
+        self.client.sign_in.iter().try_for_each(SignIn::check)?;
         self.admin.principal(token).ok_or_else(|| match self.client.principal {
-            Principal::User(_) => self.admin.expired(token).unwrap_or_else(access::unknown_user),
+            Principal::User(_) => {
+                self.admin.expired(token).unwrap_or_else(|| self.client.unknown_user())
+            }
             _ => session::unknown_member_cluster(),
         })
     }
@@ -100,8 +103,11 @@ impl AdminHandler {
     /// Decides whether the principal may make this request, and logs a refusal.
     fn authorize(&self, principal: &Principal, request: &Request) -> Result<(), Rejection> {
         principal.decide_request(request).inspect_err(|refusal| {
-            let (user, what) = (principal.name(), access::summary(request));
-            self.admin.access().log.refused(Some(user.as_str()), &self.client.addr, &what, refusal);
+            self.admin.access().log.refused_client(
+                &self.client,
+                &access::summary(request),
+                refusal,
+            );
         })
     }
 
@@ -111,8 +117,11 @@ impl AdminHandler {
         self.authorize(&principal, &request)?;
         self.admin.check_formed_for(&request)?;
         self.admin.check_consent(&principal, &request).await.inspect_err(|refusal| {
-            let (user, what) = (principal.name(), access::summary(&request));
-            self.admin.access().log.changed(user.as_str(), &self.client.addr, &what, Some(refusal));
+            self.admin.access().log.changed(
+                &self.client,
+                &access::summary(&request),
+                Some(refusal),
+            );
         })?;
         let visibility = Visibility::of(&principal, &request);
         let mut response = match Recording::of(&self.admin, &self.client, &request).await {
@@ -130,7 +139,8 @@ impl AdminHandler {
 
     async fn execute(&self, principal: &Principal, context: Context, request: Request) -> Response {
         let is_forwarded = self.caller == Caller::Member;
-        let call = Call { admin: &self.admin, principal, context, is_forwarded, handler: self };
+        let (admin, identity) = (&self.admin, self.client.identity());
+        let call = Call { admin, principal, identity, context, is_forwarded, handler: self };
         call.execute(request).await
     }
 
@@ -153,8 +163,7 @@ impl AdminHandler {
         let what = is_logged.then(|| access::summary(&request));
         let response = self.execute(principal, context, request).await;
         if let Some(what) = what {
-            let (user, log) = (principal.name(), &self.admin.access().log);
-            log.changed(user.as_str(), &self.client.addr, &what, response.rejection());
+            self.admin.access().log.changed(&self.client, &what, response.rejection());
         }
         response
     }

@@ -7,7 +7,7 @@ use tarpc::client::RpcError;
 use tarpc::context::Context;
 
 use super::context::AdminContext;
-use crate::core::access::{Client, Principal, unknown_user};
+use crate::core::access::{Client, Principal};
 use crate::core::consensus::{Member, MemberInfo};
 use crate::types::{Code, Rejection};
 use crate::wire::admin::{AdminServiceClient, AdminServiceRequest, AdminServiceResponse};
@@ -75,16 +75,15 @@ impl AdminContext {
             token: options.replica.token(),
             member: client.and_then(|client| client.token),
             origin: client.map(|client| ClientOrigin::new(&client.addr, &client.adapter)),
+            signed_in: client.and_then(Client::signed_in).cloned(),
             ..Hello::new(Service::RelayAdmin, format!("node {}", options.replica.me()))
         };
         let wait = options.replica.time_to_ask(member.id, DIAL_WAIT);
         let dialled = dial_admin(&options.net, &member.peer_addr, &hello, wait).await;
         let (service, welcome) = dialled.map_err(|error| match error {
             DialError::Refused { rejection, .. } if rejection.code == Code::UnknownCluster => {
-                match client.map(|client| &client.principal) {
-                    Some(Principal::User(_)) => unknown_user(),
-                    _ => rejection,
-                }
+                let user = client.filter(|client| matches!(client.principal, Principal::User(_)));
+                user.map_or(rejection, Client::unknown_user)
             }
             DialError::Refused { rejection, .. } if rejection.code.retryable() => rejection,
             other => unreachable_member(other.to_string()),

@@ -105,8 +105,7 @@ impl Recording {
                 record.losses = own.cloned().collect();
             }
             if !self.add_response(&mut record, steps, response) {
-                let Client { principal, addr, .. } = &self.client;
-                log.changed(principal.name().as_str(), addr, &change.request, response.rejection());
+                log.changed(&self.client, &change.request, response.rejection());
             } else if steps.iter().any(|step| backlogs.concern(*step)) {
                 waiting.push((record, steps));
             } else {
