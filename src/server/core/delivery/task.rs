@@ -266,8 +266,17 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                     self.driver.iter_mut().for_each(Driver::cancel_handover);
                 }
             }
-            UrgentInput::Drop(session) => self.leave(session, Departure::Lost),
+            // The node has cut the session off, as when its token is replaced, so the client may return.
+            UrgentInput::Drop(session) => {
+                self.await_claims(session);
+                self.leave(session, Departure::Lost);
+            }
         }
+    }
+
+    fn await_claims(&mut self, session: SessionId) {
+        let now = self.cluster.now();
+        self.driver.iter_mut().for_each(|driver| driver.await_claims(session, now));
     }
 
     fn leave(&mut self, session: SessionId, departure: Departure) {
@@ -347,10 +356,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             }
             QueuedInput::Release(room) => drop(room),
             QueuedInput::Leave(session, departure) => self.leave(session, departure),
-            QueuedInput::AwaitClaims(session) => {
-                let now = self.cluster.now();
-                self.driver.iter_mut().for_each(|driver| driver.await_claims(session, now));
-            }
+            QueuedInput::AwaitClaims(session) => self.await_claims(session),
             QueuedInput::Stats(proxies, answer) => {
                 let (driver, now) = (self.driver.as_ref(), self.cluster.now());
                 let proxies = driver.map(|d| d.stats(&proxies, now)).unwrap_or_default();

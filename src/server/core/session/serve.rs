@@ -156,14 +156,7 @@ fn introduce(connection: &Connection, hello: &Hello, caller: Option<&Caller>) {
 /// Tells delivery that the session has ended. `outlives_relay` says that a lost connection may only mean
 /// a lost relay, whose client will return and claim its leases.
 async fn leave(connection: Connection, end: &End, outlives_relay: bool) {
-    let may_return = match end {
-        // An operator closes a connection to free its events.
-        End::Closed(reason) if reason.cause() == Some(&Cause::ClosedByOperator) => false,
-        End::Closed(reason) => ends_session(reason.code),
-        End::PeerGone => outlives_relay,
-        End::Broken(_) | End::Stalled => false,
-    };
-    if may_return {
+    if may_return(end, outlives_relay) {
         connection.await_claims().await;
     }
     let departure = match end {
@@ -172,4 +165,29 @@ async fn leave(connection: Connection, end: &End, outlives_relay: bool) {
         _ => Departure::Lost,
     };
     connection.leave(departure).await;
+}
+
+/// Whether the client of a session that has ended in this way may come back and claim its leases.
+fn may_return(end: &End, outlives_relay: bool) -> bool {
+    match end {
+        // An operator closes a connection to free its events.
+        End::Closed(reason) if reason.cause() == Some(&Cause::ClosedByOperator) => false,
+        // A client whose token has ended returns with its next one.
+        End::Closed(reason) => ends_session(reason.code) || reason.code == Code::Unauthorized,
+        End::PeerGone => outlives_relay,
+        End::Broken(_) | End::Stalled => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::access::unknown_user;
+
+    #[test]
+    fn leases_wait_for_a_client_whose_token_has_ended() {
+        assert!(may_return(&End::Closed(unknown_user()), false));
+        assert!(!may_return(&End::Closed(Cause::ClosedByOperator.rejection()), true));
+        assert!(!may_return(&End::Closed(Rejection::new(Code::NotAllowed, "no right")), true));
+    }
 }
