@@ -57,6 +57,10 @@ fn table(connections: &[ConnectionReport]) -> String {
     for connection in connections {
         table.add_row(row(connection));
     }
+    let identities: Vec<_> =
+        connections.iter().map(|of| of.identity.as_ref().map(output::identity)).collect();
+    let cells: Vec<_> = identities.iter().map(Option::as_deref).collect();
+    table.insert_optional_column(2, "identity", &cells);
     table.to_string()
 }
 

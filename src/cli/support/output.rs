@@ -25,6 +25,12 @@ pub struct Table {
     rows: Vec<Vec<String>>,
 }
 
+/// Who has presented a JWT. The text is not escaped.
+pub fn identity(identity: &crate::types::Identity) -> String {
+    let (name, sub, issuer) = (&identity.name, &identity.sub, &identity.issuer);
+    if name == sub { format!("{sub} at {issuer}") } else { format!("{name} ({sub}) at {issuer}") }
+}
+
 /// An empty table with these headings.
 pub fn table(headings: &[&str]) -> Table {
     Table { headings: headings.iter().map(|h| h.to_uppercase()).collect(), rows: Vec::new() }

@@ -46,7 +46,9 @@ pub fn user(user: &UserReport) -> String {
 
 /// The lines of `user whoami`.
 pub fn caller(caller: &CallerReport) -> String {
-    lines(&escape(&caller.name), &caller.rights)
+    let identity = caller.identity.as_ref().map(crate::support::output::identity);
+    let identity = identity.map(|text| format!("identity     {}\n", escape(&text)));
+    identity.unwrap_or_default() + &lines(&escape(&caller.name), &caller.rights)
 }
 
 fn lines(name: &str, rights: &Rights) -> String {
