@@ -215,3 +215,29 @@ fn the_client_token_is_root_whatever_its_form() {
         assert_eq!(admitted.map(|hello| hello.member).map_err(|r| r.code), wanted, "{token}");
     }
 }
+
+#[test]
+fn a_jwt_is_not_root_at_a_node_without_a_client_token() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = Settings { data_dir: dir.path().into(), ..Settings::default() };
+    let ports = Ports::new(Credentials::new(settings).unwrap(), 8);
+    let jwt = format!("eyJhbGciOiJSUzI1NiJ9.{}.c2ln", "e".repeat(1000));
+    for (requires, token, has_digest) in [
+        (Requires::ClientToken, jwt.clone(), Ok(true)),
+        (Requires::Nothing, jwt.clone(), Ok(true)),
+        (Requires::ClusterToken, jwt, Err(Code::BadRequest)),
+        (Requires::ClientToken, "x".repeat(limits::TOKEN_BYTES_MAX + 1), Err(Code::BadRequest)),
+    ] {
+        let config = ListenerConfig {
+            name: CLIENT,
+            services: &[Service::Data],
+            requires,
+            ports: ports.clone(),
+            version_max: PROTOCOL_VERSION,
+            connections_max: 8,
+        };
+        let admitted = admit(Hello { token, ..Hello::new(Service::Data, "test") }, &config, None);
+        let outcome = admitted.map(|hello| hello.member.is_some()).map_err(|why| why.code);
+        assert_eq!(outcome, has_digest, "{requires:?}");
+    }
+}
