@@ -32,12 +32,13 @@ def free_ports(count: int) -> list[int]:
         return [each.getsockname()[1] for each in held]
 
 
-class ControlPlane:
+class ApiServer:
     def __init__(self) -> None:
         self.servers: dict[str, subprocess.Popen[bytes]] = {}
         self.token = secrets.token_hex(16)
         port, etcd_port, peer_port = free_ports(3)
-        self.write_credentials(port)
+        self.url = f"https://127.0.0.1:{port}"
+        self.write_credentials()
         etcd = f"http://127.0.0.1:{etcd_port}"
         peer = f"http://127.0.0.1:{peer_port}"
         self.start(
@@ -51,25 +52,24 @@ class ControlPlane:
             "--advertise-address=127.0.0.1 --endpoint-reconciler-type=none",
             "--tls-cert-file=cert.pem --tls-private-key-file=key.pem --token-auth-file=tokens.csv",
             "--service-account-key-file=key.pem --service-account-signing-key-file=key.pem",
-            "--service-account-issuer=test --service-cluster-ip-range=10.96.0.0/24",
+            f"--service-account-issuer={self.url} --service-cluster-ip-range=10.96.0.0/24",
             # No controller would take this taint from the machines.
             "--disable-admission-plugins=TaintNodesByCondition",
         )
         context = ssl.create_default_context(cafile=HOME / "cert.pem")
         self.connection = HTTPSConnection("127.0.0.1", port, context=context, timeout=PATIENCE)
         self.until("the API server is ready", self.is_ready)
-        common = "--kubeconfig=kubeconfig --secure-port=0 --leader-elect=false --kube-api-qps=200"
-        self.start("kube-controller-manager", common, f"--controllers={CONTROLLERS}")
-        self.start("kube-scheduler", common)
 
-    def write_credentials(self, port: int) -> None:
+    def write_credentials(self) -> None:
         request = (
             "openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem"
             " -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+            # rustls refuses a server whose own certificate is that of a CA.
+            " -addext basicConstraints=critical,CA:FALSE"
         )
         run(*request.split())
         (HOME / "tokens.csv").write_text(f"{self.token},test,1,system:masters\n")
-        cluster = {"server": f"https://127.0.0.1:{port}", "certificate-authority": "cert.pem"}
+        cluster = {"server": self.url, "certificate-authority": "cert.pem"}
         config = {
             "apiVersion": "v1",
             "kind": "Config",
@@ -119,3 +119,13 @@ class ControlPlane:
             if time.monotonic() > deadline:
                 raise AssertionError(f"waited in vain until {what}")
             time.sleep(0.1)
+
+
+class ControlPlane(ApiServer):
+    """An API server with its controllers and a scheduler."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        common = "--kubeconfig=kubeconfig --secure-port=0 --leader-elect=false --kube-api-qps=200"
+        self.start("kube-controller-manager", common, f"--controllers={CONTROLLERS}")
+        self.start("kube-scheduler", common)
