@@ -14,8 +14,8 @@ pub async fn verify_jwt(
 ) -> Result<SignIn, Rejection> {
     let verified = issuers.verify(jwt).await?;
     let signed_in = SignedIn { user: verified.user.clone(), identity: verified.identity.clone() };
-    let issuers = issuers.clone();
-    Ok(SignIn::verified(tokens.issue(signed_in)?, move || issuers.check_trust(&verified)))
+    let (issuers, expires) = (issuers.clone(), verified.expires);
+    Ok(SignIn::verified(tokens.issue(signed_in)?, expires, move || issuers.check_trust(&verified)))
 }
 
 impl Services {

@@ -187,6 +187,11 @@ impl Caller {
         }
     }
 
+    /// What its JWT has given, if it has presented one.
+    pub(super) fn sign_in(&self) -> Option<&SignIn> {
+        self.sign_in.as_ref()
+    }
+
     /// What the requests with this caller's token share.
     pub fn account(&self) -> &Arc<Account> {
         &self.account
@@ -232,11 +237,12 @@ impl Caller {
                 None => std::future::pending().await,
             }
         };
-        let expired =
-            OptionFuture::from(self.sign_in.as_ref().map(|jwt| Box::pin(jwt::ended(jwt))));
+        let (last, node) = (&self.peer.last_jwt, &*self.api.options().authenticator);
+        // Boxed, so that it does not add to the size of every waiting request.
+        let expired = self.sign_in.as_ref().map(|of| Box::pin(jwt::ended(of, last, node)));
         tokio::select! { biased;
             reason = self.account.ended() => reason,
-            Some(reason) = expired => reason,
+            Some(reason) = OptionFuture::from(expired) => reason,
             () = replaced => token_replaced(),
             () = self.peer.input_ended() => hung_up(),
             _ = stopping.wait_for(|stopping| *stopping) => stopped(),
@@ -367,6 +373,7 @@ async fn authenticate<'a>(
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+    use std::time::Duration;
 
     use futures::future::BoxFuture;
 
@@ -424,7 +431,10 @@ mod tests {
                 let (user, identity) =
                     (Name::new("ops").unwrap(), Identity::new("corp", "1", "ann"));
                 let internal = self.tokens.issue(SignedIn { user, identity })?;
-                Ok((self.principal(&internal.digest).unwrap(), SignIn::verified(internal, check)))
+                Ok((
+                    self.principal(&internal.digest).unwrap(),
+                    SignIn::verified(internal, Duration::MAX, check),
+                ))
             })
         }
 
@@ -489,12 +499,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_waiting_request_ends_with_its_jwt() {
-        let node = Node::default();
-        let (_, sign_in) = node.sign_in(&jwt("e30", "good")).await.unwrap();
-        let mut ended = std::pin::pin!(jwt::ended(&sign_in));
-        assert!(futures::FutureExt::now_or_never(ended.as_mut()).is_none());
-        node.has_expired.store(true, Relaxed);
-        assert_eq!(ended.await.code, Code::Unauthorized);
+    async fn a_waiting_request_ends_with_its_jwt_unless_that_is_verified_again() {
+        let (node, last_jwt) = (Node::default(), LastJwt::default());
+        let sender = sign_in(&node, &jwt("e30", "good"), &last_jwt).await.unwrap();
+        // As after a change of the issuer's settings.
+        let check = || Err(Rejection::new(Code::NotAllowed, "the settings have changed"));
+        let former = SignIn::verified(sender.sign_in.unwrap().internal, Duration::ZERO, check);
+        let expire = async {
+            while node.verifications.load(Relaxed) < 2 {
+                tokio::task::yield_now().await;
+            }
+            node.has_expired.store(true, Relaxed);
+        };
+        let (reason, ()) = tokio::join!(jwt::ended(&former, &last_jwt, &node), expire);
+        assert_eq!(reason.code, Code::Unauthorized);
     }
 }

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Weak};
+use std::time::{Duration, UNIX_EPOCH};
 
 use aqueduct_client::unstable::debug_without_token;
 use parking_lot::Mutex;
@@ -63,6 +64,8 @@ type Check = Arc<dyn Fn() -> Result<(), Rejection> + Send + Sync>;
 #[derive(Clone)]
 pub struct SignIn {
     pub internal: Arc<InternalToken>,
+    /// When the JWT expires, since the Unix epoch.
+    expires: Duration,
     check: Option<Check>,
 }
 
@@ -70,18 +73,24 @@ impl SignIn {
     /// For a JWT that this node has verified. `check` must be quick.
     pub fn verified(
         internal: Arc<InternalToken>,
+        expires: Duration,
         check: impl Fn() -> Result<(), Rejection> + Send + Sync + 'static,
     ) -> SignIn {
-        SignIn { internal, check: Some(Arc::new(check)) }
+        SignIn { internal, expires, check: Some(Arc::new(check)) }
     }
 
     /// For a connection from a relay or from the HTTP API, which watch the JWT themselves.
     pub fn passed_on(internal: Arc<InternalToken>) -> SignIn {
-        SignIn { internal, check: None }
+        SignIn { internal, expires: Duration::MAX, check: None }
     }
 
     pub fn identity(&self) -> &Identity {
         &self.internal.signed_in.identity
+    }
+
+    /// The time until the JWT expires.
+    pub fn time_left(&self) -> Duration {
+        self.expires.saturating_sub(UNIX_EPOCH.elapsed().unwrap_or_default())
     }
 
     /// Fails once the JWT has expired, or this node no longer trusts it.

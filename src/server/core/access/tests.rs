@@ -38,9 +38,11 @@ fn client_with_jwt(sub: &str, has_expired: &Arc<AtomicBool>) -> Client {
     let signed_in = SignedIn { user: name("ops"), identity: Identity::new("corp", sub, sub) };
     let internal = InternalTokens::default().issue(signed_in).unwrap();
     let (token, has_expired) = (Some(internal.digest), has_expired.clone());
-    let sign_in = SignIn::verified(internal, move || match has_expired.load(Ordering::Relaxed) {
-        true => Err(Rejection::new(Code::Unauthorized, "expired")),
-        false => Ok(()),
+    let sign_in = SignIn::verified(internal, std::time::Duration::MAX, move || {
+        match has_expired.load(Ordering::Relaxed) {
+            true => Err(Rejection::new(Code::Unauthorized, "expired")),
+            false => Ok(()),
+        }
     });
     Client { token, sign_in: Some(sign_in), ..client(user("ops", "", None)) }
 }

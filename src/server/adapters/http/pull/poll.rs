@@ -92,7 +92,7 @@ impl Poll<'_> {
         let _open = self.caller.api().0.polls.subscribe();
         let reason = tokio::select! { biased;
             reason = self.caller.ended() => reason,
-            pulled = self.pull(settlement) => return pulled.map(Some),
+            pulled = self.pull(settlement) => return self.unless_expired(pulled?),
         };
         if reason.code != Code::ShuttingDown {
             return Err(reason.into());
@@ -102,6 +102,13 @@ impl Poll<'_> {
         }
         let last = Box::pin(timeout(LAST_FETCH_MAX, self.last_fetch())).await;
         last.unwrap_or_else(|_| Err(reason.into()))
+    }
+
+    /// An empty answer becomes a refusal if the wait has ended with the caller's JWT.
+    fn unless_expired(&self, pulled: (Leased, KnownProxy)) -> Polled {
+        let sign_in = self.caller.sign_in().filter(|jwt| jwt.time_left().is_zero());
+        sign_in.filter(|_| pulled.0.is_empty()).map_or(Ok(()), |jwt| jwt.check())?;
+        Ok(Some(pulled))
     }
 
     /// Asks once more, without waiting. An earlier pull with this id may have taken events, and the client
@@ -156,7 +163,10 @@ impl Poll<'_> {
         let Some(consumer) = &mut turn.consumer else { return Ok(None) };
         let worker = self.caller.worker(self.worker.as_ref());
         consumer.puller.name_pulls(self.id, Some(worker), self.rule);
-        let wait = until.saturating_duration_since(Instant::now());
+        let valid = self.caller.sign_in().map_or(Duration::MAX, |jwt| jwt.time_left());
+        // Pulls count in milliseconds, and this one must not end before the JWT.
+        let valid = valid.saturating_add(Duration::from_millis(2));
+        let wait = until.saturating_duration_since(Instant::now()).min(valid);
         let fetched = match settlement {
             Some(settlement) => {
                 let client: &Client = &consumer.place;
