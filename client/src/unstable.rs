@@ -22,6 +22,10 @@ pub mod handshake {
     pub use crate::client::handshake::*;
 }
 
+pub mod token_file {
+    pub use crate::client::token_file::{is_token, parse, read_bytes};
+}
+
 pub mod transport {
     pub use crate::transport::all::*;
 }

@@ -87,6 +87,7 @@ impl Client {
     /// # Errors
     /// - `unauthorized`, `wrong_cluster` or `version_mismatch` if the cluster refuses the client.
     /// - `unauthorized` if TLS fails at a server, as for an unknown CA, and no other one answers.
+    /// - `unauthorized` if the token's file or function fails.
     /// - `no_leader` if no server accepts it within [`Options::connect_timeout`].
     /// - `bad_request` if [`Options::servers`] is empty, or has no address that can be dialled.
     pub async fn connect_with<N: Net, E: Runtime>(
@@ -98,11 +99,15 @@ impl Client {
             return Err(Rejection::new(Code::BadRequest, "there is no server to connect to")
                 .hint("name one with --servers or AQUEDUCT_SERVERS"));
         }
+        let began = env.monotonic();
+        if let Some(source) = &options.token_source {
+            source.fetch(&env, options.connect_timeout).await?;
+        }
         let members =
             options.members.clone().unwrap_or_else(|| KnownMembers::new(&options.servers));
         let logs_outages = options.logs_outages;
         let clock = env.clone();
-        let conversation = Conversation::new(options.clone(), env.random(), env.monotonic());
+        let conversation = Conversation::new(options.clone(), env.random(), began);
         let shared = Arc::new(Shared::new(conversation, Box::new(move || clock.monotonic())));
         let check_servers = switch::checker(net.clone(), env.clone(), options.clone());
         #[cfg(feature = "admin")]

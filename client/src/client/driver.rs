@@ -64,6 +64,10 @@ impl<N: Net, E: Runtime> Driver<N, E> {
         let fallback = Fallback::new(dialer, self.members.clone());
         let mut search = Search { leaderless: None, tls: TlsFailures::default(), fallback };
         loop {
+            // Before the step, which starts the time limit of the handshake.
+            if let Some(source) = &self.options.token_source {
+                self.ticking(source.refresh(&self.env, Duration::MAX), &mut timer).await;
+            }
             if self.take_next_servers() {
                 search.leaderless = None;
                 search.fallback.reset();
@@ -94,6 +98,9 @@ impl<N: Net, E: Runtime> Driver<N, E> {
             search.leaderless = None;
             search.tls.record(Attempt::Connected, 0);
             search.fallback.reset();
+            if let Some(source) = &self.options.token_source {
+                source.note_admission();
+            }
             if self.members.connected(&addr, &welcome) {
                 // An empty message is within every limit.
                 let _ = writer.feed(WatchMembers {}.encode().into());
@@ -157,7 +164,7 @@ impl<N: Net, E: Runtime> Driver<N, E> {
                 if rejection.code == Code::NoLeader {
                     *leaderless = Some((dial.server, rejection.message.clone()));
                 }
-                Failure::Refused(rejection)
+                Failure::Refused(self.tell_token_source(rejection))
             }
             error => {
                 let cause = leaderless.as_ref().map(|(_, cause)| cause);
@@ -169,6 +176,20 @@ impl<N: Net, E: Runtime> Driver<N, E> {
             }
         });
         None
+    }
+
+    /// Tells a token source that its token was refused, and adds what that knows to the refusal.
+    fn tell_token_source(&self, refusal: Rejection) -> Rejection {
+        let source = self.options.token_source.as_ref();
+        let Some(source) = source.filter(|_| refusal.code == Code::Unauthorized) else {
+            return refusal;
+        };
+        let refusal = source.explain(refusal);
+        if source.note_refusal() && self.options.logs_outages && self.shared.lock().ever_connected {
+            let reason = &refusal.message;
+            tracing::warn!(?reason, "the cluster refuses the token; waiting for another");
+        }
+        refusal
     }
 
     fn judge(&self, dial: Dial, error: &HandshakeError) -> Attempt {

@@ -1,15 +1,16 @@
 //! Opens a data connection: dials a server and performs the handshake.
 
-use super::Options;
 pub use super::greet::HandshakeError;
 use super::greet::greet;
+use super::{Options, TokenSource};
 use crate::runtime::Runtime;
 use crate::transport::{Net, Reader, Writer, dial_each};
 use crate::types::limits;
 use crate::wire::{Hello, Service, Welcome};
 
 /// Connects to `addr` and performs the handshake, within [`Options::handshake_timeout`]. With
-/// `leader_only`, a follower refuses the connection instead of relaying it.
+/// `leader_only`, a follower refuses the connection instead of relaying it. A token source is not
+/// asked: its latest token is used.
 pub async fn dial<N: Net, E: Runtime>(
     net: &N,
     env: &E,
@@ -21,7 +22,7 @@ pub async fn dial<N: Net, E: Runtime>(
     let hello = Hello {
         version_max: options.version_max,
         leader_only,
-        token: options.token.clone(),
+        token: TokenSource::token_or(options.token_source.as_ref(), &options.token),
         cluster: options.cluster,
         ..Hello::new(Service::Data, options.name.as_str())
     };

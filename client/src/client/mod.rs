@@ -89,6 +89,8 @@ mod switch;
 mod tests;
 mod tls_failures;
 mod token;
+pub(crate) mod token_file;
+mod token_source;
 mod trace;
 mod transaction;
 mod worker;
@@ -111,6 +113,7 @@ pub use queue::{Queue, QueueError, QueueOptions};
 pub use settler::{LeaseGuard, Settler};
 pub use subscriber::Subscriber;
 pub use token::{DeliveryToken, TokenError};
+pub use token_source::TokenSource;
 pub use transaction::{Committed, Transaction, TransactionError};
 pub use worker::{Handlers, Worker};
 

@@ -1,8 +1,10 @@
 //! Options for connecting, publishing and consuming.
 
+use std::fmt::Display;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use super::KnownMembers;
+use super::{KnownMembers, TokenSource};
 use crate::types::{
     ClusterId, LaneId, Name, Qos, QosKey, Start, Subscription, TypePattern, debug_without_token,
     limits,
@@ -20,6 +22,8 @@ pub struct Options {
     pub seek_leader: bool,
     /// The cluster's client token. Empty if the cluster requires none.
     pub token: String,
+    /// If set, the token of each connection comes from here, and `token` is ignored.
+    pub token_source: Option<TokenSource>,
     /// If set, any other cluster refuses the connection with `wrong_cluster`.
     pub cluster: Option<ClusterId>,
     /// The client's name in the servers' logs.
@@ -43,6 +47,9 @@ pub struct Options {
     /// The client drops the connection to a server that responds to pings but answers no request
     /// for this long. Default: 4 s.
     pub answer_timeout: Duration,
+    /// How long a client with a token source waits for a token that the cluster accepts. Default: no limit.
+    #[doc(hidden)]
+    pub token_wait: Duration,
     /// Whether the start and the end of each outage are logged. Default: true.
     #[doc(hidden)]
     pub logs_outages: bool,
@@ -57,6 +64,7 @@ pub struct Options {
 debug_without_token!(Options {
     servers,
     seek_leader,
+    token_source,
     cluster,
     name,
     backoff,
@@ -65,6 +73,7 @@ debug_without_token!(Options {
     ping_after,
     silence_timeout,
     answer_timeout,
+    token_wait,
     logs_outages,
     version_max,
     members
@@ -77,6 +86,7 @@ impl Options {
             servers: servers.into_iter().map(Into::into).collect(),
             seek_leader: true,
             token: String::new(),
+            token_source: None,
             cluster: None,
             name: "client".into(),
             backoff: Backoff::default(),
@@ -85,6 +95,7 @@ impl Options {
             ping_after: Duration::from_millis(400),
             silence_timeout: Duration::from_millis(1200),
             answer_timeout: Duration::from_secs(4),
+            token_wait: Duration::MAX,
             logs_outages: true,
             version_max: PROTOCOL_VERSION,
             members: None,
@@ -95,6 +106,26 @@ impl Options {
     pub fn token(mut self, token: impl Into<String>) -> Options {
         self.token = token.into();
         self
+    }
+
+    /// Reads the token from a file for each connection, so that it can be replaced while the client
+    /// runs. A missing or empty file leaves the former token in force, and fails the first connection.
+    ///
+    /// Once the client has been admitted, `unauthorized` does not end it. It reads the file every
+    /// second, and resumes when the cluster accepts the token.
+    pub fn with_token_file(self, path: impl Into<PathBuf>) -> Options {
+        Options { token_source: Some(TokenSource::file(path)), ..self }
+    }
+
+    /// Like [`Options::with_token_file`], but calls `source` for the token. It must not block, and has
+    /// 60 s. If it fails, or takes over a second during a reconnection, the former token is tried. Its
+    /// errors are logged, so they must not contain a token.
+    pub fn with_token_source<F, E>(self, source: impl Fn() -> F + Send + Sync + 'static) -> Options
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: Display,
+    {
+        Options { token_source: Some(TokenSource::function(source)), ..self }
     }
 
     /// Sets the client's name in the servers' logs.

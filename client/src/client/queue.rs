@@ -29,10 +29,10 @@ pub(super) type Admin = AdminClient<BoxedNet>;
 
 /// The admin client of a client with this network and these options.
 pub(super) fn admin_for(net: impl Net, options: &Options) -> Admin {
-    let Options { servers, token, name, cluster, .. } = options.clone();
+    let Options { servers, token, token_source, name, cluster, .. } = options.clone();
     AdminClient::over(
         BoxedNet::new(net),
-        AdminOptions { token, name, cluster, ..AdminOptions::new(servers) },
+        AdminOptions { token, token_source, name, cluster, ..AdminOptions::new(servers) },
     )
 }
 

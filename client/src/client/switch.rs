@@ -32,6 +32,9 @@ async fn check<N: Net, E: Runtime>(net: &N, env: &E, options: &Options) -> Resul
         destination(server).map_err(|error| error.rejection())?;
     }
     let deadline = env.monotonic().saturating_add(options.connect_timeout);
+    if let Some(source) = &options.token_source {
+        source.fetch(env, options.connect_timeout).await?;
+    }
     let mut round = 0u32;
     loop {
         let dials = options

@@ -1,5 +1,7 @@
 //! Tests of the whole client against in-memory servers whose connections can be cut.
 
+mod tokens;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +22,8 @@ struct Servers {
     cluster: Arc<Mutex<FakeCluster>>,
     changed: Arc<Notify>,
     env: TokioRuntime,
+    /// The token that they accept.
+    token: Arc<Mutex<&'static str>>,
 }
 
 impl Servers {
@@ -31,6 +35,7 @@ impl Servers {
             cluster: Arc::new(Mutex::new(cluster)),
             changed: Arc::default(),
             env: TokioRuntime::new(),
+            token: Arc::new(Mutex::new("secret")),
         };
         for i in 0..count {
             servers.listen(i).await;
@@ -53,9 +58,9 @@ impl Servers {
         let (mut reader, mut writer) = split(stream, limits::FRAME_BYTES_MAX);
         let Ok(Some(frame)) = reader.read().await else { return };
         let hello = Hello::decode(frame.kind, frame.body).unwrap();
-        let greeting = match hello.token.as_str() {
-            "secret" => Greeting::Welcome(welcome()),
-            _ => Greeting::Refused(Rejection::new(Code::Unauthorized, "wrong token")),
+        let greeting = match hello.token == *self.token.lock() {
+            true => Greeting::Welcome(welcome()),
+            false => Greeting::Refused(Rejection::new(Code::Unauthorized, "wrong token")),
         };
         let _ = writer.write([FrameOut::from(greeting.encode())]).await;
         let mut session = FakeSession::default();

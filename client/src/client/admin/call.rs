@@ -16,10 +16,10 @@ use tarpc::context::Context;
 use super::following::{Refresher, is_for_any_member};
 use super::watchdog::{PROBE, Watched};
 use super::{AdminClient, AdminError, AdminOptions, DialError, dial};
-use crate::client::Backoff;
 use crate::client::members::LearnedServer;
 use crate::client::search::Search;
 use crate::client::tls_failures::{Attempt, TlsFailures};
+use crate::client::{Backoff, TokenSource};
 use crate::runtime::TokioRuntime;
 use crate::transport::{Net, Network, dial_each};
 use crate::types::{Cause, Code, Rejection, advice, limits};
@@ -150,12 +150,18 @@ impl<N: Net> AdminClient<N> {
         let deadline = Instant::now() + self.options.patience.min(PATIENCE_MAX);
         let reserve = if kind.changes() { CHANGE_TIME_MIN } else { Duration::ZERO };
         let (mut attempt, mut cause, mut lost) = (0, None, None);
+        let mut may_renew = self.options.token_source.is_some() && kind != Kind::FollowUp;
         let error = loop {
             let failed = match self.service(&request, deadline).await {
                 Ok(service) => match service.send(deadline, request.clone()).await {
                     // The next attempt does not use this connection.
                     None => Failed::Lost("the node has stopped answering".into()),
                     Some(Ok(response)) => match response.rejection().cloned() {
+                        // The connection's token may have ended. A new handshake shows that.
+                        Some(rejection) if may_renew && rejection.code == Code::Unauthorized => {
+                            (self.lock().connection, may_renew) = (None, false);
+                            Failed::Transient(AdminError::Refused(rejection))
+                        }
                         Some(rejection) => self.refused(kind, rejection),
                         None => return Ok(Completed { response, lost }),
                     },
@@ -180,7 +186,10 @@ impl<N: Net> AdminClient<N> {
                 break cause.map_or(error, AdminError::Refused);
             }
             cause = match error {
-                AdminError::Refused(why) if why.code == Code::NoLeader || lacks_index(&why) => {
+                AdminError::Refused(why)
+                    if matches!(why.code, Code::NoLeader | Code::Unauthorized)
+                        || lacks_index(&why) =>
+                {
                     Some(why)
                 }
                 _ => None,
@@ -240,12 +249,39 @@ impl<N: Net> AdminClient<N> {
             }
             self.lock().connection = None;
         }
-        let connection = match has_others {
-            true => self.dial_any(deadline).await?,
-            false => self.dial(any_member, deadline).await?,
+        self.fetch_token(deadline).await?;
+        let dialled = match has_others {
+            true => self.dial_any(deadline).await,
+            false => self.dial(any_member, deadline).await,
         };
+        let connection = self.tell_token_source(dialled)?;
         self.lock().connection = Some(connection.clone());
         Ok(connection)
+    }
+
+    /// Lets a token source give the token of the next connection.
+    async fn fetch_token(&self, deadline: Instant) -> Result<(), Failed> {
+        let Some(source) = &self.options.token_source else { return Ok(()) };
+        let (env, left) = (TokioRuntime::new(), deadline.saturating_duration_since(Instant::now()));
+        if source.was_admitted() {
+            source.refresh(&env, left / 2).await;
+            return Ok(());
+        }
+        source.fetch(&env, left).await.map_err(|why| Failed::Final(AdminError::Refused(why)))
+    }
+
+    /// Tells a token source how its token was received. If one was accepted before, a refusal is not final.
+    fn tell_token_source(&self, dialled: Result<Connection, Failed>) -> Result<Connection, Failed> {
+        let Some(source) = &self.options.token_source else { return dialled };
+        match dialled {
+            Err(Failed::Final(AdminError::Refused(why)))
+                if why.code == Code::Unauthorized && source.was_admitted() =>
+            {
+                source.note_refusal();
+                Err(Failed::Transient(AdminError::Refused(source.explain(why))))
+            }
+            dialled => dialled.inspect(|_| source.note_admission()),
+        }
     }
 
     /// Dials the given addresses, and the learned ones if those fail.
@@ -274,7 +310,7 @@ impl<N: Net> AdminClient<N> {
     fn hello(&self) -> Hello {
         Hello {
             version_max: self.version_max,
-            token: self.options.token.clone(),
+            token: TokenSource::token_or(self.options.token_source.as_ref(), &self.options.token),
             cluster: self.options.cluster,
             ..Hello::new(Service::Admin, &self.options.name)
         }

@@ -48,6 +48,8 @@ mod system;
 mod users;
 mod watchdog;
 
+use std::fmt::Display;
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -60,9 +62,9 @@ pub use erasure::ErasureStage;
 pub use users::IssuedToken;
 
 use self::call::Link;
-use super::KnownMembers;
+use super::{KnownMembers, TokenSource};
 use crate::transport::{Net, TcpNet};
-use crate::types::{ClusterId, Rejection, debug_without_token, limits};
+use crate::types::{ClusterId, Code, Rejection, debug_without_token, limits};
 use crate::wire::PROTOCOL_VERSION;
 use crate::wire::admin::{AcceptedLosses, LossConsent};
 
@@ -76,6 +78,8 @@ pub struct AdminOptions {
     pub servers: Vec<String>,
     /// A user's token or the cluster's client token, or empty if the cluster requires none.
     pub token: String,
+    /// If set, the token of each connection comes from here, and `token` is ignored.
+    pub token_source: Option<TokenSource>,
     /// The name of this client in the servers' logs.
     pub name: String,
     /// If set, only servers of this cluster are used.
@@ -85,7 +89,7 @@ pub struct AdminOptions {
     pub patience: Duration,
 }
 
-debug_without_token!(AdminOptions { servers, name, cluster, patience });
+debug_without_token!(AdminOptions { servers, token_source, name, cluster, patience });
 
 impl AdminOptions {
     /// Default options for the cluster at `servers`.
@@ -93,10 +97,31 @@ impl AdminOptions {
         AdminOptions {
             servers: servers.into_iter().map(Into::into).collect(),
             token: String::new(),
+            token_source: None,
             name: "admin".into(),
             cluster: None,
             patience: Duration::from_secs(15),
         }
+    }
+
+    /// Reads the token from a file, as [`Options::with_token_file`](super::Options::with_token_file)
+    /// does. Once the client has been admitted, a request whose token is refused waits for another,
+    /// until [`AdminOptions::patience`] has passed.
+    pub fn with_token_file(self, path: impl Into<PathBuf>) -> AdminOptions {
+        AdminOptions { token_source: Some(TokenSource::file(path)), ..self }
+    }
+
+    /// Like [`AdminOptions::with_token_file`], but calls `source` for the token, as
+    /// [`Options::with_token_source`](super::Options::with_token_source) does.
+    pub fn with_token_source<F, E>(
+        self,
+        source: impl Fn() -> F + Send + Sync + 'static,
+    ) -> AdminOptions
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: Display,
+    {
+        AdminOptions { token_source: Some(TokenSource::function(source)), ..self }
     }
 }
 
@@ -179,6 +204,14 @@ impl<N: Net> AdminClient<N> {
     fn next_wait_ms(&self, left: Duration) -> u64 {
         let part = left.min(self.options.patience / 4);
         u64::try_from(part.as_micros().div_ceil(1000)).unwrap_or(u64::MAX)
+    }
+
+    /// Whether the request would be refused later too. A token source may yet give a new token.
+    pub(super) fn is_lasting(&self, refusal: &Rejection) -> bool {
+        match (refusal.code, &self.options.token_source) {
+            (Code::Unauthorized, Some(source)) => !source.is_refused(),
+            (code, _) => !code.retryable(),
+        }
     }
 
     /// The same client for other addresses of its cluster.

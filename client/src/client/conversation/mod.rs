@@ -42,6 +42,7 @@ mod settling;
 mod spare_lanes;
 #[cfg(test)]
 mod tests;
+mod token_wait;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -61,6 +62,7 @@ use lanes::Lanes;
 use link::Link;
 use settling::ByToken;
 use spare_lanes::SpareLanes;
+use token_wait::TokenWait;
 use transactions::Transactions;
 
 /// Identifies a lane, a consumer or a settlement by token. A conversation never reuses a key.
@@ -85,6 +87,7 @@ enum RequestPurpose {
 #[derive(Debug)]
 pub struct Conversation {
     link: Link,
+    token_wait: TokenWait,
     lanes: Lanes,
     /// The client's id and the number of its latest open request.
     opener: Opener,
@@ -142,6 +145,7 @@ impl Conversation {
         Conversation {
             connect_by,
             openings: BTreeMap::new(),
+            token_wait: TokenWait::new(&options),
             link: Link::new(options, seed, now),
             lanes: Lanes::default(),
             opener: Opener { client: seed, attempt: 0 },
@@ -365,6 +369,7 @@ impl Conversation {
     /// Handles a new connection by scheduling every lane for reopening.
     pub fn connected(&mut self, server: &str, welcome: Welcome, now: Duration) {
         self.link.up(welcome, now);
+        self.token_wait.connected();
         self.limit_refusal = None;
         if self.cluster.replace(welcome.cluster).is_some_and(|before| before != welcome.cluster) {
             self.cluster_replaced();
@@ -409,9 +414,14 @@ impl Conversation {
         if rejection.code == Code::NoLeader && self.link.elsewhere(now) {
             return;
         }
-        let is_final = self.link.is_final(&rejection);
+        let awaits_token = self.token_wait.refused(&rejection, now);
+        let is_final = !awaits_token && self.link.is_final(&rejection);
         self.loss_cause = rejection.cause().cloned();
-        self.disconnected(rejection.to_string(), now);
+        let reason = match awaits_token {
+            true => format!("waiting for a token that the cluster accepts: {rejection}"),
+            false => rejection.to_string(),
+        };
+        self.disconnected(reason, now);
         if rejection.code == Code::Overloaded || rejection.cause() == Some(&Cause::Held) {
             // A missed deadline names this refusal first, and need not repeat it as the last problem.
             self.last_loss.clear();

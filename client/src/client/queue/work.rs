@@ -42,7 +42,9 @@ impl Queue {
         loop {
             match self.try_to_prepare(is_start).await {
                 Ok(found) => return Ok(found),
-                Err(QueueError::Admin(AdminError::Refused(why))) if !why.code.retryable() => {
+                Err(QueueError::Admin(AdminError::Refused(why)))
+                    if self.0.client.admin().is_lasting(&why) =>
+                {
                     return Err(why);
                 }
                 Err(error) if self.0.client.is_closed() => {
@@ -127,7 +129,7 @@ impl Queue {
             self.0.options.ensure_results(&admin, Some(&channel), Role::Caller).await
         {
             tracing::warn!(%channel, %error, "the channel of results cannot be created");
-            let is_final = matches!(&error, AdminError::Refused(why) if !why.code.retryable());
+            let is_final = matches!(&error, AdminError::Refused(why) if admin.is_lasting(why));
             if is_final || self.0.client.is_closed() {
                 return;
             }
@@ -167,7 +169,7 @@ impl Worker {
             let is_empty = async move {
                 match backlog(&client, &channel, proxy).await {
                     Ok(backlog) => Ok(backlog == ProxyBacklog::default()),
-                    Err(AdminError::Refused(why)) if !why.code.retryable() => Err(why),
+                    Err(AdminError::Refused(why)) if client.admin().is_lasting(&why) => Err(why),
                     Err(_) => Ok(false),
                 }
             };
