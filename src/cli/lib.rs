@@ -89,8 +89,11 @@ fn run_args(args: Vec<OsString>) -> ExitCode {
 }
 
 fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
-    let mut matches = help::command().try_get_matches_from(args)?;
-    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut help::command()))
+    let matches = help::command().try_get_matches_from(args)?;
+    let mut cli =
+        Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut help::command()))?;
+    cli.common.choose_token(&matches);
+    Ok(cli)
 }
 
 /// Prints why the arguments do not parse. clap also reports `--help` and `--version` as errors.
@@ -302,7 +305,15 @@ mod tests {
                 .filter_map(|line| line.split_whitespace().find(|arg| arg.starts_with("--")));
             long.map(String::from).collect()
         };
-        let global = ["--servers", "--token-file", "--ca-file", "--output", "--timeout", "--log"];
+        let global = [
+            "--servers",
+            "--token-file",
+            "--token-command",
+            "--ca-file",
+            "--output",
+            "--timeout",
+            "--log",
+        ];
         visit(&Cli::command(), &[], &|_, path| {
             for args in [[&["help"], path].concat(), [path, &["--help"]].concat()] {
                 let text = help(&args);

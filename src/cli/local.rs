@@ -203,7 +203,13 @@ impl LocalCluster {
 
     /// The global options for this cluster: its servers, and no token or CA of another cluster.
     pub(super) fn options(&self, common: &Common) -> Common {
-        Common { servers: self.servers(), token_file: None, ca_file: None, ..common.clone() }
+        Common {
+            servers: self.servers(),
+            token_file: None,
+            token_command: None,
+            ca_file: None,
+            ..common.clone()
+        }
     }
 
     /// The node with this id.

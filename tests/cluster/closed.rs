@@ -101,6 +101,8 @@ async fn connections_end_with_their_client_token_unless_it_is_still_accepted() {
     let reader = http.token(CLIENT_TOKEN).header("accept", "text/event-stream");
     let stream = reader.open("GET", "/v1/channels/default/events", "").await.unwrap();
     let mut sub = cluster.command_as(CLIENT_TOKEN, &["sub", "default", "--from", "all", "--raw"]);
+    // It waits so long for a new token in its file.
+    sub.args(["--timeout", "5"]);
     let mut sub = sub.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let mut lines = BufReader::new(sub.stdout.take().unwrap()).lines();
     let mut next = async || tokio::time::timeout(SOON, lines.next_line()).await.unwrap().unwrap();

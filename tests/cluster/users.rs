@@ -242,25 +242,28 @@ async fn a_running_command_ends_with_the_reason_when_its_right_or_token_goes() {
     let cluster = secured_cluster(1, "").await;
     let lines =
         ["sub default", "sub default --name p --ack auto", "sub default --name m --ack manual"];
-    for line in lines.into_iter().chain(["pub default", "serve default"]) {
+    let check = async |user: String, line: &str| {
         for (change, reason) in [
-            ("user set shop --publish none --consume none", "lacks the right"),
-            ("user rm shop", "no user has this token"),
+            (format!("user set {user} --publish none --consume none"), "lacks the right"),
+            (format!("user rm {user}"), "no user has this token"),
         ] {
-            cluster.run(&words("user rm shop")).await;
+            cluster.run(&["user", "rm", &user]).await;
             let token =
-                cluster.add_user("shop", &words("--publish default --consume default")).await;
-            let mut running = start(&cluster, &token, line);
+                cluster.add_user(&user, &words("--publish default --consume default")).await;
+            // It waits so long for a new token in its file, so all lines run at once.
+            let mut running = start(&cluster, &token, &format!("{line} --timeout 5"));
             // Its input stays open, so that only the refusal can end it.
             let _input = running.stdin.take();
-            connection_of(&cluster, "shop").await;
-            document(&cluster, change).await;
+            connection_of(&cluster, &user).await;
+            document(&cluster, &change).await;
             let ended = tokio::time::timeout(SOON, running.wait_with_output()).await;
             let ended = ended.unwrap_or_else(|_| panic!("{line} outlives {change}")).unwrap();
             assert_eq!(ended.status.code(), Some(3), "{line}, {change}: {}", both(&ended));
             assert!(both(&ended).contains(reason), "{line}, {change}: {}", both(&ended));
         }
-    }
+    };
+    let lines = lines.into_iter().chain(["pub default", "serve default"]).enumerate();
+    futures::future::join_all(lines.map(|(nth, line)| check(format!("shop{nth}"), line))).await;
 }
 
 #[tokio::test]

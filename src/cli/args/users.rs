@@ -74,7 +74,7 @@ user's connections within a second.")]
   aqueduct user rotate shop --overlap 1d --token-out shop.token
   aqueduct user rotate shop --overlap 0
 
-Restart the user's clients with the new token before the overlap ends. After a leak, use --overlap 0.")]
+Give the user's clients the new token before the overlap ends. After a leak, use --overlap 0.")]
     Rotate {
         /// Name of the user.
         name: Name,

@@ -122,7 +122,7 @@ pub async fn add_user(
     let name = Name::new(name).map_err(anyhow::Error::from)?;
     let issued = connect::admin(root)?.add_user(&name, &rights).await?;
     let file = cluster.write_private(&format!("user-{name}.token"), &issued.token)?;
-    Ok(Common { token_file: Some(file), ..root.clone() })
+    Ok(Common { token_file: Some(file), token_command: None, ..root.clone() })
 }
 
 /// A line of a node's configuration. A JSON string is a TOML string too.

@@ -292,6 +292,7 @@ fn this_program() -> Result<Command, Failure> {
     command.args(["--output", "json", "--log", "warn,tarpc=off"]);
     // These would be meant for another cluster.
     command.env_remove("AQUEDUCT_TOKEN_FILE").env_remove("AQUEDUCT_CA_FILE");
+    command.env_remove(crate::support::token_command::VARIABLE);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
     // SAFETY: the closure makes one system call, and neither allocates nor locks.
     #[cfg(target_os = "linux")]

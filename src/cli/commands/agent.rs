@@ -1,12 +1,9 @@
 //! `agent`: checks the flags, and runs an agent until it is told to stop.
 
-mod files;
-
 use std::net::{SocketAddr, ToSocketAddrs};
 
 use tokio::signal::unix::SignalKind;
 
-use self::files::TokenFile;
 use super::node::raise_open_file_limit;
 use crate::args::{self, Common};
 use crate::node::telemetry;
@@ -15,6 +12,7 @@ use crate::server::env::load::LoadMeter;
 use crate::server::node::notify::{self, Notifier};
 use crate::support::exit::{Exit, Failure};
 use crate::support::interrupt::{Interrupts, Shutdown};
+use crate::support::own_token::OwnToken;
 use crate::support::{connect, output};
 use crate::transport::Network;
 use crate::types::{Code, Name};
@@ -32,14 +30,15 @@ struct Ready<'a> {
 
 /// Runs `agent`.
 pub async fn run(common: &Common, flags: &args::Agent) -> Result<Exit, Failure> {
-    let hangups = Interrupts::of(&[SignalKind::hangup()])?;
-    let token = TokenFile::new(common.token_file.as_deref(), || connect::token(common))?;
-    let settings = settings(common, flags, &token)?;
+    // A reload must not end the agent. It follows its files without one.
+    let _hangups = Interrupts::of(&[SignalKind::hangup()])?;
+    let token = OwnToken::of(common)?;
+    let settings = settings(common, flags, token.clone())?;
     let name = settings.host.as_ref().map(|host| host.name.clone());
     telemetry::start(common.log.as_deref().unwrap_or("info,tarpc=off")).map_err(Failure::usage)?;
     raise_open_file_limit();
     let mut shutdown = Shutdown::catch_for_service()?;
-    tokio::spawn(token.follow(hangups));
+    token.follow();
     let agent = tokio::select! { biased;
         () = shutdown.requested() => return Ok(Exit::Ok),
         started = Agent::start(settings) => started.map_err(|error| failure(error, flags))?,
@@ -78,7 +77,7 @@ fn failure(error: StartError, flags: &args::Agent) -> Failure {
 fn settings(
     common: &Common,
     flags: &args::Agent,
-    token: &TokenFile,
+    token: OwnToken,
 ) -> Result<agent::Settings, Failure> {
     check_addresses(&common.servers, flags)?;
     if flags.pool.is_none() && flags.service.is_some() {
@@ -87,7 +86,7 @@ fn settings(
     Ok(Settings {
         servers: common.servers.clone(),
         network: connect::network(common)?,
-        token: token.source(),
+        token: Box::new(move || token.latest()),
         listen: flags.listen.clone(),
         agent_check: flags.agent_check.clone(),
         pool: flags.pool.clone(),

@@ -232,7 +232,7 @@ fn change(flags: &UserRights) -> UserChange {
 
 /// Warns if a request that needs a role has succeeded without a token.
 fn warn_if_open(common: &Common) {
-    if common.token_file.is_none() {
+    if common.token_file.is_none() && common.token_command.is_none() {
         eprintln!(
             "warning: this node treats every client without a token as root, so rights protect \
              nothing; set client_token_file on every node"

@@ -1,7 +1,7 @@
 //! Creates clients from the global options, and reports connection trouble on stderr.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Once;
 use std::time::Duration;
 
@@ -11,8 +11,9 @@ use tokio::sync::mpsc;
 
 use super::exit::Failure;
 use super::options::Common;
-use super::{output, token, values};
-use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options};
+use super::own_token::OwnToken;
+use super::{output, values};
+use crate::client::{AdminClient, AdminOptions, Client, ConnectionEvent, Options, TokenSource};
 use crate::server::env::TokioRuntime;
 use crate::transport::{Net, Network};
 use crate::types::parse::{self, Scheme};
@@ -45,44 +46,29 @@ pub fn seconds(what: &str, value: f64) -> Result<Duration, Failure> {
         .map_err(|_| Failure::usage(format!("{what} {value} is not a number of seconds")))
 }
 
-static TOKENS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
 static NETWORKS: Mutex<BTreeMap<PathBuf, Network>> = Mutex::new(BTreeMap::new());
 
-/// Makes later clients use what `--token-file` and `--ca-file` have now. A pipe cannot be read again.
-pub fn read_files_again(common: &Common) {
-    let is_file = |path: &&PathBuf| path.is_file();
-    if let Some(path) = common.token_file.as_ref().filter(is_file) {
-        TOKENS.lock().remove(path);
-    }
-    if let Some(path) = common.ca_file.as_ref().filter(is_file) {
+/// Makes later clients use what `--ca-file` has now. A pipe cannot be read again.
+pub fn read_ca_file_again(common: &Common) {
+    if let Some(path) = common.ca_file.as_ref().filter(|path| path.is_file()) {
         NETWORKS.lock().remove(path);
     }
 }
 
-/// Reads a file at most once. A command connects several times, and the file may be a pipe.
-fn read_once<T: Clone>(
-    known: &Mutex<BTreeMap<PathBuf, T>>,
-    path: &Path,
-    read: fn(&Path) -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    let mut known = known.lock();
-    let value = known.get(path).cloned().map_or_else(|| read(path), Ok)?;
-    known.insert(path.into(), value.clone());
-    Ok(value)
-}
-
-/// The token from `--token-file`; empty without that option.
+/// The latest token from `--token-file` or `--token-command`; empty without those options.
 pub fn token(common: &Common) -> Result<String, Failure> {
-    let Some(path) = &common.token_file else { return Ok(String::new()) };
-    read_once(&TOKENS, path, token::read)
+    Ok(OwnToken::of(common)?.latest())
 }
 
-/// The network that dials `--servers`, and trusts the certificates of `--ca-file`.
+/// The network that dials `--servers`, and trusts the certificates of `--ca-file`. That is read only
+/// once, because a command connects several times, and the file may be a pipe.
 pub fn network(common: &Common) -> Result<Network, Failure> {
     let Some(path) = &common.ca_file else { return Ok(Network::default()) };
-    read_once(&NETWORKS, path, |path| {
-        Network::with_ca_file(path).map_err(|error| Failure::usage(error.message).hint(error.hint))
-    })
+    let mut known = NETWORKS.lock();
+    let network = known.get(path).cloned().map_or_else(|| Network::with_ca_file(path), Ok);
+    let network = network.map_err(|error| Failure::usage(error.message).hint(error.hint))?;
+    known.insert(path.clone(), network.clone());
+    Ok(network)
 }
 
 /// Splits a valid address into its scheme, if it has one, and `HOST:PORT`.
@@ -152,20 +138,27 @@ pub fn note_reconnects(client: &Client) {
 
 /// Connects a client for publishing and consuming.
 pub async fn client(common: &Common) -> Result<Client, Failure> {
+    let token = OwnToken::of(common)?;
     note_if_unreachable(common);
-    let options = client_options(common, token(common)?)?;
+    let options =
+        Options { token_source: token.source(), ..client_options(common, token.latest())? };
     let network = network(common)?;
     let note = tokio::spawn(note_if_at_limit(network.clone(), options.clone()));
     let connected = Client::connect_with(network, TokioRuntime::new(), options).await;
     note.abort();
     let client = connected?;
     tokio::spawn(note_closes(client.observe()));
+    if let Some(source) = token.source() {
+        tokio::spawn(note_refusals(client.observe(), source));
+    }
     Ok(client)
 }
 
 fn client_options(common: &Common, token: String) -> Result<Options, Failure> {
     let mut options = Options::new(servers(common)).token(token).name("cli");
     options.connect_timeout = timeout(common)?;
+    // A command whose user was removed must end, so that its caller learns of that.
+    options.token_wait = options.connect_timeout;
     Ok(options)
 }
 
@@ -208,10 +201,26 @@ async fn note_closes(mut events: mpsc::Receiver<ConnectionEvent>) {
     }
 }
 
+/// Prints a note when the client begins to wait for a new token.
+async fn note_refusals(mut events: mpsc::Receiver<ConnectionEvent>, source: TokenSource) {
+    let mut is_noted = false;
+    while let Some(event) = events.recv().await {
+        match event {
+            ConnectionEvent::Reconnecting { reason, .. } if !is_noted && source.is_refused() => {
+                is_noted = true;
+                eprintln!("note: {}", output::escape(&reason));
+            }
+            ConnectionEvent::Connected { .. } => is_noted = false,
+            _ => {}
+        }
+    }
+}
+
 /// Creates an admin client, which connects on its first request.
 pub fn admin(common: &Common) -> Result<Admin, Failure> {
+    let admin = admin_with(common, AdminOptions::new(servers(common)))?;
     note_if_unreachable(common);
-    admin_with(common, AdminOptions::new(servers(common)))
+    Ok(admin)
 }
 
 /// Creates an admin client for many requests, and returns it with the id of its cluster. A follower
@@ -259,7 +268,9 @@ fn admin_preferring(
 }
 
 fn admin_with(common: &Common, mut options: AdminOptions) -> Result<Admin, Failure> {
-    (options.token, options.patience) = (token(common)?, timeout(common)?);
+    let token = OwnToken::of(common)?;
+    (options.token, options.token_source) = (token.latest(), token.source());
+    options.patience = timeout(common)?;
     Ok(AdminClient::over(network(common)?, options))
 }
 

@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
 
 use super::output::Format;
+use super::token_command;
 use super::values::{seconds, server};
 
 /// The heading of [`Common`] in every help text. Each option sets it, because `next_help_heading`
@@ -28,9 +30,14 @@ pub struct Common {
     )]
     pub servers: Vec<String>,
 
-    /// File with a user's token, or with the cluster's client token.
+    /// File with a user's token, a JWT, or the cluster's client token. It is read for each connection.
     #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
+
+    /// Shell command that prints the token, in place of --token-file. A new connection runs it again
+    /// if its output is a minute old, or was refused.
+    #[arg(long, global = true, help_heading = GLOBAL, env = token_command::VARIABLE, hide_env_values = true, value_name = "COMMAND")]
+    pub token_command: Option<String>,
 
     /// File with the CA certificates (PEM) that the nodes' certificates are verified against
     /// [default for tls:// and quic://: the system's].
@@ -49,4 +56,14 @@ pub struct Common {
     /// Filter for the log on stderr, such as `info` or `aqueduct=debug`.
     #[arg(long, global = true, help_heading = GLOBAL, env = "AQUEDUCT_LOG", value_name = "FILTER")]
     pub log: Option<String>,
+}
+
+impl Common {
+    /// Lets `--token-file` and `--token-command` each override the other's variable.
+    pub(crate) fn choose_token(&mut self, matches: &ArgMatches) {
+        let is_flag = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let (has_file, has_command) = (is_flag("token_file"), is_flag("token_command"));
+        self.token_file.take_if(|_| has_command && !has_file);
+        self.token_command.take_if(|command| command.is_empty() || has_file && !has_command);
+    }
 }

@@ -5,26 +5,18 @@ use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::path::Path;
 
-use aqueduct_client::unstable::text;
+use aqueduct_client::unstable::token_file::{is_token, parse, read_bytes};
 
 use super::exit::Failure;
 use super::output::escape;
-use crate::types::TokenDigest;
-use crate::types::limits::TOKEN_BYTES_MAX;
-
-/// The most that is read of a token file. White space around the token counts.
-const FILE_BYTES_MAX: usize = 4 * TOKEN_BYTES_MAX;
 
 /// Reads the token in a file, without a byte order mark and surrounding white space.
 pub fn read(path: &Path) -> Result<String, Failure> {
-    let mut bytes = Vec::new();
-    let limit = FILE_BYTES_MAX as u64 + 1;
-    let read = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
-    read.map_err(|error| match path.to_str().and_then(TokenDigest::of_any) {
+    let bytes = File::open(path).and_then(read_bytes).map_err(|error| match is_token(path) {
         // The usual message would repeat the token.
-        Some(_) => Failure::usage("a token was given in place of the name of a file")
+        true => Failure::usage("a token was given in place of the name of a file")
             .hint("save the token to a file, and give that file's name"),
-        None => Failure::unreadable(path, &error),
+        false => Failure::unreadable(path, &error),
     })?;
     let token = parse(&bytes).map_err(|fault| {
         Failure::usage(format!("the token file {} {fault}", path.display()))
@@ -35,17 +27,6 @@ pub fn read(path: &Path) -> Result<String, Failure> {
         eprintln!("note: the token file {} is empty", escape(&path));
     }
     Ok(token)
-}
-
-fn parse(bytes: &[u8]) -> Result<String, &'static str> {
-    const TOO_LONG: &str = "is too long for a token";
-    if bytes.len() > FILE_BYTES_MAX {
-        return Err(TOO_LONG);
-    }
-    match text::decode(bytes).map_err(|_| "is not UTF-8 text")?.trim() {
-        token if token.len() > TOKEN_BYTES_MAX => Err(TOO_LONG),
-        token => Ok(token.into()),
-    }
 }
 
 /// The random bytes for a new token.
@@ -65,21 +46,7 @@ pub fn write_line(text: &str) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_token_is_read_as_editors_save_it() {
-        for text in ["s3cret", "s3cret\n", "s3cret\r\n", "\u{feff}s3cret\r\n\r\n", " s3cret "] {
-            assert_eq!(parse(text.as_bytes()), Ok("s3cret".into()), "{text:?}");
-        }
-        assert_eq!(parse(b"\xff\xfes\x003\0\r\0\n\0"), Ok("s3".into()));
-        let long = "x".repeat(TOKEN_BYTES_MAX + 1);
-        for (bytes, fault) in [
-            (&b"s\x003\x00"[..], "is not UTF-8 text"),
-            (long.as_bytes(), "is too long for a token"),
-        ] {
-            assert_eq!(parse(bytes), Err(fault), "{bytes:?}");
-        }
-    }
+    use crate::types::TokenDigest;
 
     #[test]
     fn a_token_in_place_of_a_path_is_not_repeated() {

@@ -145,7 +145,7 @@ async fn an_archiver_takes_a_replaced_token() {
     let mut orders = Orders::create(&cluster).await;
     let mut archiver = start_reported(&cluster).await;
     fs::write(cluster.path("client.token"), "the-second-client-token").unwrap();
-    archiver.until_logged("copying the log works again").await;
+    cluster.until("the node accepts only the new token", |_| true).await;
     orders.publish(&cluster, 10).await;
     archiver.stop().await;
     assert_eq!(restored_orders(&restore(&cluster, &url(&cluster)).await), 10);

@@ -47,9 +47,9 @@ impl<'a> Outage<'a> {
         self.bear(failure)
     }
 
-    /// Logs a failure, and lets the next attempt use a token or a certificate that was replaced.
+    /// Logs a failure, and lets the next attempt use a certificate that was replaced.
     pub fn warn(&mut self, failure: &Failure) {
-        connect::read_files_again(self.process.common);
+        connect::read_ca_file_again(self.process.common);
         if self.warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
             self.warned = Some(Instant::now());
             let (cause, hint) = (escape(&failure.message), escape(&failure.hint));

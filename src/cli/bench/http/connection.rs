@@ -26,6 +26,11 @@ pub struct Message {
 }
 
 impl Message {
+    /// Whether this answer refuses the request's token.
+    pub fn is_unauthorized(&self) -> bool {
+        self.head.starts_with(b"HTTP/1.1 401")
+    }
+
     /// The body of an answer. Any status but 2xx is an error that quotes the answer.
     pub fn success(self) -> Result<Bytes> {
         if self.head.starts_with(b"HTTP/1.1 2") {

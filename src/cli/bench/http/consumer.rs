@@ -65,27 +65,26 @@ impl Consumer {
     ) -> Result<()> {
         let (pull_path, settle_path) = (self.path.clone() + "/pull", self.path + "/settle");
         let wanted = json!({ "max": batch, "wait_ms": WAIT_MS }).to_string();
-        let pull_request = self.endpoint.post_json(&pull_path, &wanted);
-        let (mut settle_request, mut unsettled) = (String::new(), 0);
+        let (mut acks, mut unsettled) = (String::new(), 0);
         loop {
             let settle = async {
                 if unsettled > 0 {
                     let body =
-                        self.settling.exchange(settle_request.as_bytes()).await?.success()?;
+                        self.endpoint.send_json(&mut self.settling, &settle_path, &acks).await?;
                     let Settled { results } = serde_json::from_slice(&body)?;
                     confirmed(results.iter().filter(|result| result.ok).count() as u64);
                 }
                 anyhow::Ok(())
             };
             let pull = async {
-                let body = self.pulling.exchange(pull_request.as_bytes()).await?.success()?;
+                let body = self.endpoint.send_json(&mut self.pulling, &pull_path, &wanted).await?;
                 let Pulled { deliveries } = serde_json::from_slice(&body)?;
                 receive(&deliveries);
                 let tokens: Vec<_> = deliveries.iter().map(|delivery| delivery.token).collect();
                 let acks = format!("{{\"ack\":{}}}", serde_json::to_string(&tokens)?);
-                anyhow::Ok((self.endpoint.post_json(&settle_path, &acks), tokens.len()))
+                anyhow::Ok((acks, tokens.len()))
             };
-            (settle_request, unsettled) = tokio::try_join!(settle, pull)?.1;
+            (acks, unsettled) = tokio::try_join!(settle, pull)?.1;
         }
     }
 }

@@ -6,7 +6,10 @@ mod consumer;
 mod receiver;
 mod supplier;
 
+use std::io::Write;
+
 use anyhow::{Context, Result};
+use bytes::Bytes;
 
 pub use self::connection::Connection;
 pub use self::consumer::Consumer;
@@ -16,6 +19,7 @@ use super::harness::{BenchCluster, wait_until_healthy};
 use crate::args::BenchAccess;
 use crate::support::connect;
 use crate::support::exit::Failure;
+use crate::support::own_token::OwnToken;
 use crate::transport::{Net, Network};
 use crate::types::parse::{self, Scheme};
 
@@ -28,8 +32,7 @@ pub struct Endpoint {
     network: Network,
     scheme: Option<Scheme>,
     addr: String,
-    /// Header lines, each with its line end.
-    headers: String,
+    token: OwnToken,
 }
 
 impl Endpoint {
@@ -51,12 +54,10 @@ impl Endpoint {
             }
         };
         let mut endpoint = Endpoint::new(connect::network(&bench.load)?, addr);
-        let token = connect::token(&bench.load)?;
-        let is_exposed = !token.is_empty() && !parse::is_loopback(&endpoint.addr);
+        endpoint.token = OwnToken::of(&bench.load)?;
+        endpoint.token.follow();
+        let is_exposed = !endpoint.token.latest().is_empty() && !parse::is_loopback(&endpoint.addr);
         endpoint.scheme = scheme.or(is_exposed.then_some(Scheme::Tls));
-        if !token.is_empty() {
-            endpoint.headers += &format!("authorization: Bearer {token}\r\n");
-        }
         Ok(endpoint)
     }
 
@@ -72,7 +73,7 @@ impl Endpoint {
     }
 
     fn new(network: Network, addr: String) -> Endpoint {
-        Endpoint { network, scheme: None, headers: format!("host: {addr}\r\n"), addr }
+        Endpoint { network, scheme: None, addr, token: OwnToken::default() }
     }
 
     /// The server's `HOST:PORT`.
@@ -87,12 +88,58 @@ impl Endpoint {
 
     /// The first lines of a request. Further headers and an empty line must follow.
     pub fn head(&self, method: &str, path: &str) -> String {
-        format!("{method} {path} HTTP/1.1\r\n{}", self.headers)
+        self.head_with(&self.token.latest(), method, path)
+    }
+
+    fn head_with(&self, token: &str, method: &str, path: &str) -> String {
+        let (before, after) =
+            if token.is_empty() { ("", "") } else { ("authorization: Bearer ", "\r\n") };
+        [method, " ", path, " HTTP/1.1\r\nhost: ", &self.addr, "\r\n", before, token, after]
+            .concat()
+    }
+
+    /// Posts to `path`, and returns the body of a successful answer. `write_rest` appends further
+    /// headers and the body to the head in `request`. After a 401, a new token is tried once.
+    async fn post(
+        &self,
+        (connection, request): (&mut Connection, &mut Vec<u8>),
+        path: &str,
+        write_rest: impl Fn(&mut Vec<u8>) -> std::io::Result<()>,
+    ) -> Result<Bytes> {
+        let mut may_repeat = true;
+        loop {
+            let token = self.token.latest();
+            request.clear();
+            request.extend_from_slice(self.head_with(&token, "POST", path).as_bytes());
+            write_rest(request)?;
+            let answer = connection.exchange(request).await?;
+            if !(answer.is_unauthorized() && may_repeat && self.token.replace(&token).await) {
+                return answer.success();
+            }
+            // A node may close the connection of a request whose body it has not read.
+            (*connection, may_repeat) = (self.connect().await?, false);
+        }
+    }
+
+    /// Like [`Self::post`], with a body of JSON.
+    async fn send_json(
+        &self,
+        connection: &mut Connection,
+        path: &str,
+        body: &str,
+    ) -> Result<Bytes> {
+        let rest = json_rest(body);
+        self.post((connection, &mut Vec::new()), path, |request| request.write_all(rest.as_bytes()))
+            .await
     }
 
     /// A whole request that posts JSON.
     pub fn post_json(&self, path: &str, body: &str) -> String {
-        let (head, length) = (self.head("POST", path), body.len());
-        format!("{head}content-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}")
+        self.head("POST", path) + &json_rest(body)
     }
+}
+
+/// What follows the first lines of a request with a body of JSON.
+fn json_rest(body: &str) -> String {
+    format!("content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }

@@ -54,8 +54,9 @@ fn defaults() -> CloudDefaults {
 
 /// A connection with one request at a time.
 pub struct Supplier {
+    endpoint: Endpoint,
     connection: Connection,
-    head: String,
+    path: String,
     request: Vec<u8>,
     /// The first half of each id. The second is `sent`.
     prefix: u64,
@@ -64,9 +65,14 @@ pub struct Supplier {
 
 impl Supplier {
     pub async fn connect(endpoint: &Endpoint, channel: &Name) -> Result<Supplier> {
-        let head = endpoint.head("POST", &format!("/v1/channels/{channel}/events"));
-        let connection = endpoint.connect().await?;
-        Ok(Supplier { connection, head, request: Vec::new(), prefix: fastrand::u64(..), sent: 0 })
+        Ok(Supplier {
+            endpoint: endpoint.clone(),
+            connection: endpoint.connect().await?,
+            path: format!("/v1/channels/{channel}/events"),
+            request: Vec::new(),
+            prefix: fastrand::u64(..),
+            sent: 0,
+        })
     }
 
     /// The position of the next event.
@@ -92,25 +98,27 @@ impl Supplier {
     pub async fn publish(&mut self, templates: &Templates, count: usize) -> Result<()> {
         let numbers = self.sent..self.sent + count;
         let template = |number: usize| &templates.events[number % templates.events.len()];
-        let request = &mut self.request;
-        request.clear();
-        request.extend_from_slice(self.head.as_bytes());
-        if templates.is_batched {
-            // Each event is followed by a comma or the closing bracket.
-            let length = 1 + numbers.clone().map(|n| template(n).0.len() + 1).sum::<usize>();
-            write!(request, "content-type: application/cloudevents-batch+json\r\n")?;
-            write!(request, "content-length: {length}\r\n\r\n[")?;
-        }
-        for number in numbers.clone() {
-            let (bytes, at) = template(number);
-            request.extend_from_slice(&bytes[..*at]);
-            write!(request, "{:016x}{number:016x}", self.prefix)?;
-            request.extend_from_slice(&bytes[at + ID.len()..]);
+        let prefix = self.prefix;
+        let write_events = |request: &mut Vec<u8>| -> std::io::Result<()> {
             if templates.is_batched {
-                request.push(if number + 1 < numbers.end { b',' } else { b']' });
+                // Each event is followed by a comma or the closing bracket.
+                let length = 1 + numbers.clone().map(|n| template(n).0.len() + 1).sum::<usize>();
+                write!(request, "content-type: application/cloudevents-batch+json\r\n")?;
+                write!(request, "content-length: {length}\r\n\r\n[")?;
             }
-        }
+            for number in numbers.clone() {
+                let (bytes, at) = template(number);
+                request.extend_from_slice(&bytes[..*at]);
+                write!(request, "{prefix:016x}{number:016x}")?;
+                request.extend_from_slice(&bytes[at + ID.len()..]);
+                if templates.is_batched {
+                    request.push(if number + 1 < numbers.end { b',' } else { b']' });
+                }
+            }
+            Ok(())
+        };
         self.sent = numbers.end;
-        self.connection.exchange(request).await?.success().map(drop)
+        let buffers = (&mut self.connection, &mut self.request);
+        self.endpoint.post(buffers, &self.path, write_events).await.map(drop)
     }
 }
