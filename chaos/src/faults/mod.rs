@@ -29,6 +29,7 @@ pub mod flip;
 pub mod flood;
 pub mod frames;
 pub mod handover;
+pub mod issuer_outage;
 pub mod kill;
 pub mod layout;
 pub mod link;
@@ -172,6 +173,7 @@ faults! {
     Flood(flood),
     Frames(frames),
     Handover(handover),
+    IssuerOutage(issuer_outage),
     Kill(kill),
     Link(link),
     LostQuorum(lost_quorum),

@@ -83,6 +83,8 @@ pub struct TestbedNeeds {
     pub rejoins: bool,
     /// Whether all connections use TLS.
     pub tls: bool,
+    /// Whether the nodes accept JWTs, and workers with such tokens run beside the load.
+    pub oidc: bool,
     /// Whether there is a second cluster, and a bridge to it that carries events both ways.
     pub bridged: bool,
     /// Whether the nodes have the same settings and go by names, for the fault `Redeploy`.

@@ -318,6 +318,7 @@ impl Run<'_> {
             node_config: needs.config.into(),
             rejoins: needs.rejoins,
             tls: needs.tls,
+            oidc: needs.oidc,
             orchestrated: needs.orchestrated,
             seed: self.seed,
             worker_threads: testbed::worker_threads(self.seed),
@@ -369,7 +370,7 @@ impl Run<'_> {
             net: Arc::new(move |_: &str| network.clone()),
             env: TokioRuntime::new(),
             servers: testbed.servers(),
-            token: String::new(),
+            token: testbed.registry().token().into(),
             recorder: self.recorder.clone(),
             commit_time: Duration::ZERO,
         };
@@ -384,6 +385,12 @@ impl Run<'_> {
             let registry = testbed.registry();
             let admin = registry.admin("bad-jobs", &registry.nodes(), Duration::from_secs(10));
             running.begin_bad_jobs(admin).await.context("start the bad jobs")?;
+        }
+        if self.scenario.testbed.oidc {
+            running
+                .begin_expiring_tokens(testbed, http)
+                .await
+                .context("start the jobs with JWTs")?;
         }
         running.watch(probe, &[], LOOK_EVERY, ASK_EVERY);
         running.operate(probe);

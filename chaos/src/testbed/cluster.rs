@@ -50,6 +50,9 @@ impl Testbed {
         if let Some(file) = self.ca_file() {
             command.arg("--ca-file").arg(file);
         }
+        if let Ok(sign_in) = self.sign_in() {
+            command.arg("--token-file").arg(&sign_in.root_token_file);
+        }
         let done = command.output().await.context("run a command")?;
         if !done.status.success() {
             let said = String::from_utf8_lossy(&done.stderr);

@@ -55,6 +55,8 @@ pub struct TestbedOptions {
     pub rejoins: bool,
     /// Whether the nodes get certificates, and require TLS on every port.
     pub tls: bool,
+    /// Whether the nodes require tokens, and accept the JWTs of an issuer on loopback.
+    pub oidc: bool,
     /// Further environment of the nodes.
     pub node_env: Vec<(String, String)>,
     /// Loads the shim into the nodes: failing and slow syncs, full disk, clock jumps.
@@ -93,6 +95,7 @@ impl TestbedOptions {
             node_config: String::new(),
             rejoins: false,
             tls: false,
+            oidc: false,
             node_env: Vec::new(),
             shim: false,
             orchestrated: false,

@@ -117,6 +117,7 @@ impl NodeInfo {
 pub struct NodeRegistry {
     nodes: watch::Sender<Vec<NodeInfo>>,
     dialer: Network,
+    pub(super) token: String,
 }
 
 impl Default for NodeRegistry {
@@ -131,12 +132,17 @@ pub type Admin = AdminClient<Network>;
 impl NodeRegistry {
     /// A registry without nodes. Clients will reach them through `dialer`.
     pub(super) fn new(dialer: Network) -> NodeRegistry {
-        NodeRegistry { nodes: watch::Sender::new(Vec::new()), dialer }
+        NodeRegistry { nodes: watch::Sender::new(Vec::new()), dialer, token: String::new() }
     }
 
     /// How clients reach the nodes.
     pub fn dialer(&self) -> Network {
         self.dialer.clone()
+    }
+
+    /// The token of root; empty if the nodes require none.
+    pub fn token(&self) -> &str {
+        &self.token
     }
 
     /// An admin client called `name` that uses these nodes.
@@ -147,7 +153,8 @@ impl NodeRegistry {
         patience: Duration,
     ) -> Admin {
         let options = AdminOptions::new(nodes.into_iter().map(|node| node.admin_addr.clone()));
-        AdminClient::over(self.dialer(), AdminOptions { name: name.into(), patience, ..options })
+        let (name, token) = (name.into(), self.token.clone());
+        AdminClient::over(self.dialer(), AdminOptions { name, token, patience, ..options })
     }
 
     /// The nodes as they are now, by host.

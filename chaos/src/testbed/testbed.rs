@@ -22,6 +22,7 @@ use super::options::TestbedOptions;
 use super::process::{self, Process};
 use super::registry::{NodeInfo, NodeRegistry, State};
 use super::shim::{self, ShimControl};
+use super::sign_in::SignIn;
 use super::sockets::{self, Socket};
 
 /// Timeout for a started node to report a state. It allows for a busy machine.
@@ -40,6 +41,7 @@ pub struct Testbed {
     slots: BTreeMap<Host, NodeSlot>,
     network: Network,
     certificates: Option<Certificates>,
+    sign_in: Option<SignIn>,
     library: Option<PathBuf>,
     names: Option<Names>,
     left_out: Vec<String>,
@@ -84,7 +86,9 @@ impl Testbed {
         let names = options.orchestrated.then(|| Names::create(options.dir.join("names")));
         let names = names.transpose().context("create the directory of names")?;
         let dialer = dialer.transpose()?.or(names.as_ref().map(Names::network));
-        let registry = NodeRegistry::new(dialer.unwrap_or_default());
+        let mut registry = NodeRegistry::new(dialer.unwrap_or_default());
+        let sign_in = if options.oidc { Some(SignIn::start(&mut options).await?) } else { None };
+        registry.token = sign_in.as_ref().map(|it| it.root_token.clone()).unwrap_or_default();
         let network = Network::start(options.network, &registry, options.seed)?;
         let mut left_out = network.left_out();
         left_out.extend(why);
@@ -102,6 +106,7 @@ impl Testbed {
             slots,
             network,
             certificates,
+            sign_in,
             library,
             names,
             left_out,
@@ -176,6 +181,11 @@ impl Testbed {
     /// The certificates; an error if the testbed has none.
     pub fn certificates(&mut self) -> Result<&mut Certificates> {
         self.certificates.as_mut().context("this bed was started without TLS")
+    }
+
+    /// The issuer; an error if the testbed has none.
+    pub fn sign_in(&self) -> Result<&SignIn> {
+        self.sign_in.as_ref().context("this bed was started without OIDC")
     }
 
     /// A file with the CAs of the nodes' certificates, under TLS.

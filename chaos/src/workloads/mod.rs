@@ -13,11 +13,12 @@
 //!   versions        writers that race with expected versions, read keys and erase them; replays of dead letters
 //!   defaults        a supplier and late workers that set no property
 //!   bad_jobs        a hung job, a failing job and poison jobs; real runs only
+//!   expiring_tokens workers whose JWTs expire during their jobs; real runs only
 //!   replay          a subscriber that reads the whole history again and again
 //!   dead letters    read after everything is settled
 //! ```
 //!
-//! The simulation and real runs share this code, so only `http` and `bad_jobs` may use tokio's runtime.
+//! The simulation and real runs share this code, so only the parts for real runs may use tokio's runtime.
 //! Tasks, time and randomness come from Aqueduct's [`Runtime`], sockets from its [`Net`], and random choices
 //! from a seed. Every wait ends when the load is stopped.
 //!
@@ -39,6 +40,7 @@ pub mod cancellations;
 mod consumer;
 mod dead_letters;
 pub mod defaults;
+mod expiring_tokens;
 mod http;
 mod journal;
 pub mod keys;

@@ -26,8 +26,12 @@ use super::once::{self, OnceAdmin, pipeline, schedule, subjects};
 use super::operator::{Control, Operator};
 use super::supplier::Supplier;
 use super::versions::{self, KeysAdmin, Reader, ReaderClient, Replayer, Writer};
-use super::{ClientTimeouts, Load, Mode, SupplierSpec, World, bad_jobs, dead_letters, replay};
+use super::{
+    ClientTimeouts, Load, Mode, SupplierSpec, World, bad_jobs, dead_letters, expiring_tokens,
+    replay,
+};
 use crate::history::{ClusterView, Once, What};
+use crate::testbed::Testbed;
 
 /// How long creating the durable consumers may take.
 const SETUP_MAX: Duration = Duration::from_secs(30);
@@ -134,6 +138,21 @@ impl Running<Network, TokioRuntime> {
         let actor = self.actor("bad-jobs".into());
         bad_jobs::prepare(&actor, &admin).await?;
         self.spawn(bad_jobs::run(actor, admin));
+        Ok(())
+    }
+
+    /// Starts workers whose JWTs expire during their jobs. `http` has the nodes' addresses.
+    ///
+    /// # Errors
+    /// The testbed has no issuer, or their user or jobs cannot be created.
+    pub async fn begin_expiring_tokens(
+        &self,
+        testbed: &Testbed,
+        http: Vec<String>,
+    ) -> anyhow::Result<()> {
+        expiring_tokens::prepare(testbed).await?;
+        let actor = self.actor("expiring-tokens".into());
+        self.spawn(expiring_tokens::run(actor, testbed.sign_in()?.clone(), http));
         Ok(())
     }
 

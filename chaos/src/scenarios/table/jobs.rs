@@ -4,10 +4,12 @@ use super::crashes::kill;
 use super::{DEFAULT, PLAIN};
 use crate::faults::Fault;
 use crate::faults::handover::Handover;
+use crate::faults::issuer_outage::IssuerOutage;
 use crate::faults::pause::Pause;
 use crate::faults::rolling_restart::RollingRestart;
 use crate::faults::target::Target;
-use crate::scenarios::{Plan, Scenario, TestbedNeeds};
+use crate::scenarios::{Plan, Round, Scenario, TestbedNeeds};
+use crate::testbed::issuer::Outage;
 use crate::workloads::defaults::DefaultsSpec;
 use crate::workloads::{ConsumerSpec, Load, Mode, Span, SupplierSpec};
 
@@ -91,6 +93,43 @@ pub const ALL: &[Scenario] = &[
             ("cancelled_delayed", 1),
             ("cancelled_running", 1),
             ("jobs_not_cancelled", 10),
+        ],
+        ..DEFAULT
+    },
+    Scenario {
+        name: "expiring-tokens",
+        guards: "jobs that outlast several JWTs run once, while leaders are killed and the issuer is down or \
+                 hangs",
+        testbed: TestbedNeeds { oidc: true, ..PLAIN },
+        load: |_| {
+            let suppliers = vec![SupplierSpec { rate: 30, ..SupplierSpec::default() }];
+            Load { suppliers, ..Load::default() }
+        },
+        plan: |_| {
+            let (leader, down) = (kill(Target::Leader), Span::ms(300, 1_500));
+            // The killed node starts again during the outage, so it has only the keys that it has stored.
+            let during = |outage| {
+                let fault = Fault::IssuerOutage(IssuerOutage { outage });
+                Round::one(fault, Span::ms(8_000, 10_000)).and(
+                    Span::ms(500, 2_000),
+                    leader.clone(),
+                    down,
+                )
+            };
+            let rounds = vec![
+                Round::one(leader.clone(), down),
+                during(Outage::Down),
+                during(Outage::Hanging),
+            ];
+            Plan { rounds, ..Plan::of(Span::ms(2_000, 3_000), []) }
+        },
+        required: &[
+            ("fault:kill(leader)", 3),
+            ("fault:issuer(down)", 1),
+            ("fault:issuer(hanging)", 1),
+            ("key_fetches_unanswered", 2),
+            ("rust_jobs_outlasting_tokens", 8),
+            ("http_jobs_outlasting_tokens", 8),
         ],
         ..DEFAULT
     },

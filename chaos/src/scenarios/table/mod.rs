@@ -62,6 +62,7 @@ const PLAIN: TestbedNeeds = TestbedNeeds {
     stepped_clocks: false,
     rejoins: false,
     tls: false,
+    oidc: false,
     bridged: false,
     orchestrated: false,
     delays: &[],

@@ -21,7 +21,7 @@ use base64::prelude::*;
 use serde::Deserialize;
 use serde_json::Value;
 
-pub use nodes::Nodes;
+pub use nodes::{Message, Nodes};
 pub use puller::HttpPuller;
 pub use receiver::Receiver;
 pub use supplier::HttpSupplier;
