@@ -154,6 +154,36 @@ class Cluster(unittest.TestCase):
         self.await_endpoints("aqueduct-nodes", pods(0, 1, 2))
         self.assertEqual(self.kubelet.stopped, [])
 
+    def test_the_nodes_get_the_files_for_oidc_and_a_new_rule_restarts_none(self) -> None:
+        def oidc(*users: str) -> Json:
+            rules = [{"when": {"sub": user}, "user": user} for user in users]
+            return {"secretName": "mine", "kubernetes": {"issuer": "test", "rules": rules}}
+
+        self.install(oidc=oidc("billing"))
+        self.deploy(release="aqueduct", oidc=oidc("billing", "shipping"))
+        self.settle(3)
+        self.assertEqual(self.kubelet.stopped, [])
+        file = self.objects("/api/v1", "configmaps")["aqueduct-oidc"]["data"]["oidc.toml"]
+        self.assertIn('user = "shipping"', file)
+
+        pod = self.kubelet.pods()["aqueduct-0"]["spec"]
+        [node] = pod["containers"]
+        [mount] = [each["mountPath"] for each in node["volumeMounts"] if each["name"] == "oidc"]
+        [volume] = [each["projected"] for each in pod["volumes"] if each["name"] == "oidc"]
+        settings, secret, token, authority = volume["sources"]
+        self.assertIn({"name": "AQUEDUCT_OIDC_FILE", "value": f"{mount}/oidc.toml"}, node["env"])
+        self.assertEqual(settings, {"configMap": {"name": "aqueduct-oidc"}})
+        self.assertEqual(secret, {"secret": {"name": "mine"}})
+        self.assertNotIn("audience", token["serviceAccountToken"])
+        self.assertIn(f'bearer_file = "{mount}/{token["serviceAccountToken"]["path"]}"', file)
+        self.assertIn(f'ca_file = "{mount}/{authority["configMap"]["items"][0]["path"]}"', file)
+
+    def test_the_example_of_a_client_is_admitted_and_has_no_secret(self) -> None:
+        self.command("kubectl apply -f -", (ROOT / "deploy/kubernetes/client-pod.yaml").read_text())
+        pod = self.kubelet.pods()["billing"]["spec"]
+        self.assertNotIn("secret", json.dumps(pod).lower())
+        self.command("kubectl delete pod billing --force")
+
     def test_the_pods_spread_over_zones_and_have_the_given_values(self) -> None:
         toleration = {"key": "dedicated", "operator": "Exists"}
         self.install(

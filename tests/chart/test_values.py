@@ -115,6 +115,7 @@ ALL_OBJECTS: Json = {
     "maintenance": 0,
     "monitoring": {"enabled": True},
     "archive": {"url": "s3://b/p", "secretName": "keys"},
+    "oidc": {"kubernetes": {"issuer": "i", "rules": [{"when": {"sub": "s"}, "user": "u"}]}},
 }
 
 
@@ -147,7 +148,7 @@ class Values(unittest.TestCase):
         values = ALL_OBJECTS | common
         for flag in ("--namespace=staging", "--set=namespaceOverride=staging"):
             text = helm("template", "aqueduct", flag, **values)
-            self.assertNotRegex(text, "[./]default")
+            self.assertNotRegex(text.replace("//kubernetes.default.svc/", ""), "[./]default")
             for each in text.split("---\n")[1:]:
                 self.assertIn('\n  namespace: "staging"\n', each)
                 self.assertIn("\n    team: shop\n", each)

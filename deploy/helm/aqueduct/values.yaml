@@ -57,6 +57,30 @@ tls:
   # All its keys appear as files in /etc/aqueduct/tls, for settings such as webhook_ca_file.
   secretName: ""
 
+# Issuers whose JWTs the nodes accept; see docs/operate/sign-in.md and service-tokens.md. A change of issuers or rules
+# needs no restart. The pods restart for the first issuer, for secretName, and when kubernetes is turned on or off.
+oidc:
+  # Each entry has the keys of an [[issuer]] in the setting oidc_file. For example:
+  #   - name: company
+  #     url: https://login.example.com
+  #     audiences: [aqueduct]
+  #     rules: [{when: {groups: ops}, user: ops}]
+  #     console:
+  #       client_id: aqueduct
+  #       client_secret_file: /etc/aqueduct/oidc/client.secret
+  #       redirect_url: https://aqueduct.example.com/
+  issuers: []
+  # Your secret, whose keys appear as files in /etc/aqueduct/oidc, for client_secret_file and ca_file. Empty: none.
+  secretName: ""
+  # The service accounts of this Kubernetes cluster. The nodes get a token of their own, to read its keys.
+  kubernetes:
+    # The field issuer of `kubectl get --raw /.well-known/openid-configuration`. Empty: they cannot sign in.
+    issuer: ""
+    # Such as [{when: {sub: "system:serviceaccount:shop:billing"}, user: billing}].
+    rules: []
+    # What the pods ask for. Give each release its own, if one must not accept the tokens that are meant for another.
+    audience: aqueduct
+
 # Further settings of the nodes, from docs/reference/settings.md. For example:
 #   settings: {cluster_name: production, webhook_allow: [shop.example.com]}
 # The default cluster_name is the namespace. Quote text that YAML takes for something else, such as "off" or "012".
@@ -92,7 +116,7 @@ tolerations: []
 priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
-# Your service account. Empty: the namespace's default. The pods make no calls to Kubernetes.
+# Your service account. Empty: the namespace's default. The pods call Kubernetes only for oidc.kubernetes.
 serviceAccountName: ""
 # Further variables of the nodes, such as [{name: RUST_BACKTRACE, value: "1"}]. The pods that use the archive get
 # them too. There, archive.url, region, endpoint and caSecretName take precedence over ARCHIVE_URL, AWS_REGION,

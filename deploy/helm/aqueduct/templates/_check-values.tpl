@@ -96,6 +96,8 @@
     "the tokens come from the secret in tokens.secretName"
   "tls_cert_file tls_key_file tls_ca_file tls_mode"
     "the values under tls decide that"
+  "oidc_file"
+    "the chart writes that file from the values under oidc"
   "exit_if_removed"
     "Kubernetes would restart a removed node without end"
 }}

@@ -102,6 +102,9 @@ spec:
               value: {{ join "," $members }}
             - {name: AQUEDUCT_CLUSTER_TOKEN_FILE, value: /etc/aqueduct/tokens/cluster.token}
             - {name: AQUEDUCT_CLIENT_TOKEN_FILE, value: /etc/aqueduct/tokens/client.token}
+            {{- if include "aqueduct.hasOidc" . }}
+            - {name: AQUEDUCT_OIDC_FILE, value: /etc/aqueduct/oidc/oidc.toml}
+            {{- end }}
             # For commands: kubectl exec {{ $name }}-0 -- aqueduct status
             - {name: AQUEDUCT_TOKEN_FILE, value: /etc/aqueduct/tokens/client.token}
             {{- $tls := ternary "#" "" (empty .Values.tls.enabled) }}
@@ -161,6 +164,9 @@ spec:
             - {name: data, mountPath: /var/lib/aqueduct}
             - {name: tokens, mountPath: /etc/aqueduct/tokens, readOnly: true}
             - {name: tls, mountPath: /etc/aqueduct/tls, readOnly: true}
+            {{- if include "aqueduct.hasOidc" . }}
+            - {name: oidc, mountPath: /etc/aqueduct/oidc, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -169,6 +175,9 @@ spec:
           secret: {secretName: {{ include "aqueduct.tokens" . | quote }}, defaultMode: 0440}
         - name: tls
           secret: {secretName: {{ include "aqueduct.tls" . | quote }}, defaultMode: 0440, optional: {{ not .Values.tls.enabled }}}
+        {{- if include "aqueduct.hasOidc" . }}
+        {{- include "aqueduct.oidcVolume" . | nindent 8 }}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
