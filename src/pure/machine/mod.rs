@@ -139,8 +139,8 @@ pub use hosts::unknown_host;
 pub use hosts::{Host, HostHealth};
 pub use lane::Lane;
 pub use level::ProtocolLevel;
-#[cfg(feature = "planted-bugs")]
 pub use lifetimes::Expiry;
+#[cfg(feature = "planted-bugs")]
 pub use old_rules::{OldRule, SWITCHED_OFF};
 pub use proxy::Proxy;
 pub use proxy::filter::ContentFilter;
