@@ -979,6 +979,20 @@ tests:
             exp_annotations:
               summary: "The tls_cert_file of n1 expires within 30 days"
               runbook: docs/operate/alerts.md#aqueductcertificateexpiring
+  - name: AqueductTokenExpiring
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_token_expiry_timestamp_seconds{job="aqueduct",instance="n1",user="shop",credential="token"}', values: 1200000x60}
+      - {series: 'aqueduct_token_expiry_timestamp_seconds{job="aqueduct",instance="n2",user="shop",credential="token"}', values: 1200000x60}
+      - {series: 'aqueduct_token_expiry_timestamp_seconds{job="aqueduct-quiet",instance="n1",user="shop",credential="token"}', values: 1220000x60}
+    alert_rule_test:
+      - alertname: AqueductTokenExpiring
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, user: shop, credential: token}
+            exp_annotations:
+              summary: "A credential of user shop expires within 14 days: token"
+              runbook: docs/operate/alerts.md#aqueducttokenexpiring
   - name: AqueductReloadFailed
     interval: 1m
     input_series:

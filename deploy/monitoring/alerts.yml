@@ -478,6 +478,12 @@ groups:
         annotations:
           summary: "The {{ $labels.setting }} of {{ $labels.instance }} expires within 30 days"
           runbook: docs/operate/alerts.md#aqueductcertificateexpiring
+      - alert: AqueductTokenExpiring
+        expr: max by (job, user, credential) (aqueduct_token_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A credential of user {{ $labels.user }} expires within 14 days: {{ $labels.credential }}"
+          runbook: docs/operate/alerts.md#aqueducttokenexpiring
       - alert: AqueductReloadFailed
         expr: aqueduct_last_reload_successful == 0
         for: 5m

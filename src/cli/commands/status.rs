@@ -80,10 +80,12 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
         filling_channels(status) + &near.collect::<String>() + &troubled_proxies(&answer.value);
     let schedules = stalled_schedules(&answer.value);
     let archives = archives(&answer.value.archives);
+    let expiring = answer.value.expiry_warnings.iter().map(|it| warning(&it.message, &it.hint));
+    let expiring: String = expiring.collect();
     let builds: String = answer.value.key_index_builds.iter().map(key_index_build).collect();
     let (nodes, channels) = (nodes(&answer.value), channels(&answer.value));
     format!(
-        "{head}\n\n{nodes}{held}{disks}{differences}{warnings}{stretched}{builds}{archives}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
+        "{head}\n\n{nodes}{held}{disks}{differences}{warnings}{stretched}{builds}{expiring}{archives}\n\n{channels}{proxies}{bridges}{hosts}{schedules}"
     )
 }
 

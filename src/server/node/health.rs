@@ -8,6 +8,7 @@ mod proxies;
 mod quotas;
 mod readiness;
 mod state;
+mod tokens;
 mod webhooks;
 
 use std::collections::BTreeMap;

@@ -81,6 +81,7 @@ async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
         &["bridge", "add", "hub", "--to", &addr, "--export", "default"],
         &["pub", "default", r#"{"n": 1}"#, "--lane", "till"],
         &["channel", "create", "ticks"],
+        &["user", "add", "shop", "--expires-in", "90d"],
         &["quota", "set", "ticks", "--channels", "ticks", "--max-bytes", "1GiB"],
         &["proxy", "create", "ticks", "idle"],
         &["qos", "set", "ticks", "index_keys=true"],

@@ -53,6 +53,7 @@ impl<N: Net> AdminClient<N> {
             held: overview.held,
             letter_warnings: overview.letter_warnings,
             limit_warnings: overview.limit_warnings,
+            expiry_warnings: overview.expiry_warnings,
             archives: overview.archives,
             key_index_builds: nodes.key_index_builds,
         }))

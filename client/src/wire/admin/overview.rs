@@ -117,6 +117,9 @@ pub struct Overview {
     /// The 20 quotas and channels that are nearest to a limit on bytes, types or subjects, from 80 % on.
     #[serde(default)]
     pub limit_warnings: Vec<LimitWarning>,
+    /// The first 20 tokens and access keys that end within 14 days, or have ended. Empty without the role `monitor`.
+    #[serde(default)]
+    pub expiry_warnings: Vec<super::ExpiryWarning>,
     /// The archives, by URL. Empty without the role `monitor`.
     #[serde(default)]
     pub archives: Vec<super::ArchiveReport>,

@@ -63,6 +63,9 @@ pub struct StatusReport {
     /// The quotas and channels that are near a limit on bytes, types or subjects. Empty in a stale answer.
     #[serde(default)]
     pub limit_warnings: Vec<super::LimitWarning>,
+    /// The tokens and access keys that end within 14 days, or have ended. Empty in a stale answer.
+    #[serde(default)]
+    pub expiry_warnings: Vec<super::ExpiryWarning>,
     /// The archives, by URL. Empty in a stale answer.
     #[serde(default)]
     pub archives: Vec<super::ArchiveReport>,

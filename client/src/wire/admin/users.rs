@@ -79,6 +79,24 @@ impl AccessKeyReport {
     }
 }
 
+/// A token or an access key that expires soon, or has expired.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ExpiryWarning {
+    /// Whose it is, and when it ends.
+    pub message: String,
+    /// How to replace it.
+    pub hint: String,
+}
+
+impl ExpiryWarning {
+    /// Creates the warning.
+    pub fn new(message: String, hint: String) -> ExpiryWarning {
+        ExpiryWarning { message, hint }
+    }
+}
+
 /// Access keys, sorted by user and age.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::limits::{self, Clients};
 use super::proxies::{Backlogs, Selection};
-use super::{bridges, capacity, filters, quotas};
+use super::{bridges, capacity, filters, quotas, tokens};
 use crate::adapters::webhook;
 use crate::core::access::Principal;
 use crate::core::consensus::PageCounts;
@@ -106,6 +106,7 @@ impl State {
         hosts::metrics(&self.hosts, sample);
         schedules::metrics(&self.stalls, sample);
         quotas::metrics(&self.quotas, sample);
+        tokens::metrics(machines.replicated(), sample);
         archive_metrics(&self.archives, sample);
         self.bridges.iter().for_each(|(list, details)| bridges::metrics(list, details, sample));
         bridges::member_metrics(&self.clusters, sample);

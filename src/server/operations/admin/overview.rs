@@ -2,6 +2,7 @@
 
 mod clocks;
 mod differences;
+mod expiring;
 mod letters;
 mod near_limits;
 mod troubled;
@@ -42,12 +43,16 @@ impl AdminContext {
         }
         let is_monitor = principal.meets(Need::Monitor);
         let (principal, query, admin) = (principal.clone(), query.clone(), self.clone());
+        let today = self.date();
         let read = move |machines: MachinePair<'_>| {
             let mut overview = admin.times();
             add_channels(&mut overview, &machines, &principal, &query);
             add_webhooks(&mut overview, &machines, &principal, admin.webhook_handle());
             overview.letter_warnings = letters::warnings(machines.replicated(), &principal);
             overview.limit_warnings = near_limits::warnings(&machines, &principal);
+            if is_monitor {
+                overview.expiry_warnings = expiring::warnings(machines.replicated(), today);
+            }
             if query.last_hour || query.last_hour_of.is_some() {
                 let channels = summed_channels(&machines, &principal, query.last_hour_of.as_ref());
                 overview.last_hour =
