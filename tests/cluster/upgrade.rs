@@ -17,7 +17,7 @@ async fn defaults(cluster: &Cluster, name: &str) -> Value {
     json!(["max_deliveries", "redelivery_delay_max", "on_filter_error"].map(of))
 }
 
-async fn release(cluster: &mut Cluster, id: u64) {
+pub async fn release(cluster: &mut Cluster, id: u64) {
     let node = cluster.local.node(id).unwrap();
     node.terminate().await.unwrap();
     let at = node.extra.iter().position(|flag| flag == "--protocol-version-max").unwrap();

@@ -20,6 +20,7 @@ mod hosts;
 mod keys;
 mod labels_and_keys;
 mod lanes;
+mod lifetimes;
 mod limits;
 mod model;
 mod moves;

@@ -23,7 +23,7 @@ use crate::types::{
     ChannelId, ClusterId, ConsumerIdentity, DedupKey, Event, FilterError, Interest, LaneId,
     MemberCluster, Name, NodeId, Opener, Outcome, ProxyId, ProxyQos, Qos, QosKey, QosSetting,
     Rights, Route, SeqRange, SeqRanges, Side, Start, Subscription, Tenure, Timestamp, TypePattern,
-    User, Webhook,
+    User, Validity, Webhook,
 };
 use bytes::Bytes;
 
@@ -171,7 +171,7 @@ enum Line {
     /// The member clusters.
     Clusters,
     /// Users: `add`, `set`, `rotate` or `rm`. The overlap is in seconds, and `none` clears the role
-    /// or the limit.
+    /// or the limit. `expires` is a number of seconds, `never`, or `void` for no token.
     User {
         what: String,
         name: String,
@@ -179,6 +179,8 @@ enum Line {
         token: Option<u8>,
         #[arg(key)]
         overlap: Option<u64>,
+        #[arg(key)]
+        expires: Option<String>,
         #[arg(key)]
         publish: Option<String>,
         #[arg(key)]
@@ -802,6 +804,7 @@ fn user_command(line: &Line) -> Result<Command, Failure> {
         name,
         token: number,
         overlap,
+        expires,
         publish,
         consume,
         manage,
@@ -820,19 +823,29 @@ fn user_command(line: &Line) -> Result<Command, Failure> {
         max_connections: connections.as_deref().map(|max| max.parse().ok()),
     };
     let (name, token) = (Name::new(name)?, token(number.unwrap_or(0)));
-    Ok(match what.as_str() {
-        "add" => Command::AddUser { name, rights: change.applied_to(&Rights::default()), token },
-        "set" => Command::ChangeUser { name, change },
-        "rotate" => Command::RotateUser { name, token, overlap_ms: overlap.unwrap_or(0) * 1000 },
+    let (rights, overlap_ms) = (change.applied_to(&Rights::default()), overlap.unwrap_or(0) * 1000);
+    let validity = match expires.as_deref() {
+        None => None,
+        Some("never") => Some(Validity::Unlimited),
+        Some("void") => Some(Validity::NoToken),
+        Some(seconds) => Some(Validity::ExpiresInMs(seconds.parse::<u64>()? * 1000)),
+    };
+    Ok(match (what.as_str(), validity) {
+        ("add", None) => Command::AddUser { name, rights, token },
+        ("add", Some(validity)) => {
+            Command::AddUserWithValidity { name, rights: rights.into(), token, validity }
+        }
+        ("set", _) => Command::ChangeUser { name, change },
+        ("rotate", None) => Command::RotateUser { name, token, overlap_ms },
+        ("rotate", Some(validity)) => {
+            Command::RotateUserWithValidity { name, token, overlap_ms, validity }
+        }
         _ => Command::RemoveUser { name },
     })
 }
 
 fn say_user(machine: &Machine, user: &Arc<User>, now: Timestamp) -> String {
-    let works = |number: &u8| {
-        let token = token(*number);
-        machine.user_by_token(&token) == Some(user) && user.has_token(&token, now)
-    };
+    let works = |number: &u8| machine.user_of_valid_token(&token(*number), now) == Some(user);
     let tokens: Vec<u8> = (0..16).filter(works).collect();
     let Rights { publish, consume, manage, role, max_connections, .. } = &user.rights;
     format!(
