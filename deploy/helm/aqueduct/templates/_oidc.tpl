@@ -3,10 +3,22 @@
 {{ if or (.Values.oidc).issuers ((.Values.oidc).kubernetes).issuer }}true{{ end }}
 {{- end }}
 
-{{/* Takes a map of texts and lists of texts, and writes it as lines of TOML. JSON's strings and lists are valid there. */}}
+{{/* Writes a value as TOML, on one line. JSON's strings, booleans and lists of them are valid there. */}}
+{{- define "aqueduct.tomlValue" -}}
+{{- if kindIs "map" . }}
+  {{- $pairs := list }}
+  {{- range $key, $value := . }}
+    {{- $pairs = append $pairs (printf "%s = %s" (toRawJson $key) (include "aqueduct.tomlValue" $value)) }}
+  {{- end }}
+  {{- printf "{ %s }" (join ", " $pairs) }}
+{{- else }}
+  {{- toRawJson . }}
+{{- end }}
+{{- end }}
+
 {{- define "aqueduct.tomlLines" -}}
 {{- range $key, $value := . }}
-{{ $key }} = {{ toRawJson $value }}
+{{ $key }} = {{ include "aqueduct.tomlValue" $value }}
 {{- end }}
 {{- end }}
 
@@ -16,11 +28,7 @@
 {{- include "aqueduct.tomlLines" (omit . "rules" "console") }}
 rules = [
 {{- range .rules }}
-  {{- $claims := list }}
-  {{- range $claim, $value := .when }}
-    {{- $claims = append $claims (printf "%s = %s" (toRawJson $claim) (toRawJson $value)) }}
-  {{- end }}
-  { when = { {{ join ", " $claims }} }, user = {{ toRawJson .user }} },
+  {{ include "aqueduct.tomlValue" . }},
 {{- end }}
 ]
 {{- with .console }}
@@ -76,13 +84,21 @@ rules = [
   {{- fail "oidc.kubernetes needs both issuer and rules. `kubectl get --raw /.well-known/openid-configuration` shows the issuer." }}
 {{- end }}
 {{- $names := ternary list (list "kubernetes") (empty $kubernetes.issuer) }}
+{{- $urls := list $kubernetes.issuer }}
 {{- $consoles := list }}
 {{- range $oidc.issuers }}
   {{- if has .name $names }}
     {{- fail (printf "Two issuers have the name %s. Rename the one in oidc.issuers." .name) }}
   {{- end }}
   {{- $names = append $names .name }}
+  {{- if has .url $urls }}
+    {{- fail (printf "Two issuers have the url %s. Put their audiences and rules into one." .url) }}
+  {{- end }}
+  {{- $urls = append $urls .url }}
   {{- if .console }}
+    {{- if not (has .console.client_id .audiences) }}
+      {{- fail (printf "The console's tokens are for %s. Add that to the audiences of the issuer %s." .console.client_id .name) }}
+    {{- end }}
     {{- $consoles = append $consoles .name }}
   {{- end }}
   {{- range compact (list .ca_file .bearer_file (.console).client_secret_file) }}
