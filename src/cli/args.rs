@@ -342,6 +342,9 @@ pub struct NodeOverrides {
     /// File with a second token of `root` that is accepted, while the token is changed.
     #[arg(long, value_name = "FILE")]
     pub client_token_also_file: Option<PathBuf>,
+    /// File (TOML) with the OIDC issuers whose JWTs are accepted; needs --client-token-file.
+    #[arg(long, value_name = "FILE")]
+    pub oidc_file: Option<PathBuf>,
     /// File with this node's certificate (PEM), followed by any intermediate ones; turns on TLS.
     #[arg(long, value_name = "FILE")]
     pub tls_cert_file: Option<PathBuf>,

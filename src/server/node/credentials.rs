@@ -1,4 +1,4 @@
-//! A node's tokens, certificates and rules for webhooks, and their reload while it runs.
+//! A node's tokens, certificates, issuers and rules for webhooks, and their reload while it runs.
 
 mod renewal;
 
@@ -15,7 +15,7 @@ use super::token::Secret;
 use super::{listeners, telemetry};
 use crate::adapters::http::AllowedOrigins;
 use crate::adapters::webhook::{self, AllowList, Policy};
-use crate::core::oidc::Issuers;
+use crate::core::oidc::{Issuers, OidcSettings};
 use crate::support::env::{Watch, WatchSender, watch};
 use crate::support::log::{error, info, warn};
 use crate::support::tls::{NodeTls, TlsError, TlsMode};
@@ -83,9 +83,11 @@ impl Credentials {
         validate(&settings)?;
         let webhooks = webhook::Handle::default();
         webhooks.set_policy(webhook_policy(&settings)?);
+        let issuers = Issuers::none();
+        issuers.set(oidc_settings(&settings)?);
         Ok(Credentials(Arc::new(Inner {
             webhooks,
-            issuers: Issuers::none(),
+            issuers,
             adapter_tokens: adapter_tokens(&settings)?
                 .into_iter()
                 .map(|(key, token)| (key, watch(token)))
@@ -178,7 +180,7 @@ impl Credentials {
     ) -> Result<(), NodeError> {
         let inner = &self.0;
         let (mut current, policy) = (Current::read(next)?, webhook_policy(next)?);
-        let adapter_tokens = adapter_tokens(next)?;
+        let (adapter_tokens, oidc) = (adapter_tokens(next)?, oidc_settings(next)?);
         let in_force = inner.tls.certificates();
         let new = NodeTls::new(&next.tls_files()).map_err(unusable)?.certificates();
         let errors = check_reload((running, &in_force), (next, &new));
@@ -205,6 +207,7 @@ impl Credentials {
             }
         }
         inner.webhooks.set_policy(policy);
+        inner.issuers.set(oidc);
         for (key, token) in adapter_tokens {
             if let Some((in_force, _)) = inner.adapter_tokens.get(key) {
                 in_force.set(token);
@@ -301,6 +304,11 @@ fn webhook_policy(settings: &Settings) -> Result<Policy, NodeError> {
         .map_err(|why| bad_setting("webhook_ca_file", why))
 }
 
+fn oidc_settings(settings: &Settings) -> Result<OidcSettings, NodeError> {
+    let read = settings.oidc_file.as_deref().map(OidcSettings::read).transpose();
+    Ok(read.map_err(|why| bad_setting("oidc_file", why))?.unwrap_or_default())
+}
+
 /// The error for a TLS file that [`validate`] has not seen as it is now.
 fn unusable(error: TlsError) -> NodeError {
     NodeError::Config(vec![tls_finding(&error)])
@@ -373,6 +381,43 @@ mod tests {
         assert_eq!(after("old"), ("old".into(), false));
         credentials.reloader().failed(&"not valid TOML");
         assert_eq!(after("new"), ("new".into(), true));
+    }
+
+    #[test]
+    fn issuers_need_a_client_token_and_follow_their_file_unless_it_is_bad() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| Some(dir.path().join(name));
+        let write = |name: &str, user: &str| {
+            let text = format!(
+                "[[issuer]]\nname = '{name}'\nurl = 'https://issuer.test'\naudiences = ['a']\n\
+                 rules = [{{ when = {{ sub = 'a' }}, user = '{user}' }}]"
+            );
+            std::fs::write(dir.path().join("oidc.toml"), text).unwrap();
+        };
+        write("old", "ops");
+        std::fs::write(dir.path().join("token"), "secret").unwrap();
+        let open = Settings {
+            data_dir: dir.path().into(),
+            oidc_file: path("oidc.toml"),
+            ..Settings::default()
+        };
+        let refusal = Credentials::new(open.clone()).err().unwrap().to_string();
+        assert!(refusal.contains("set client_token_file"), "{refusal}");
+
+        let running = Settings { client_token_file: path("token"), ..open };
+        let credentials = Credentials::new(running.clone()).unwrap();
+        let has_issuer = |name: &str| {
+            (0..2).for_each(|_| credentials.look());
+            let mut sample = crate::support::metrics::Sample::default();
+            credentials.issuers().metrics(&mut sample);
+            sample.into_text().contains(&format!("issuer=\"{name}\""))
+        };
+        write("new", "root");
+        assert!(has_issuer("old") && credentials.reload_failed());
+        write("new", "ops");
+        assert!(has_issuer("new") && !credentials.reload_failed());
+        credentials.reloader().reload(&Settings { oidc_file: None, ..running }).unwrap();
+        assert!(!has_issuer("new"));
     }
 
     #[test]

@@ -104,6 +104,7 @@ impl Ports {
             sample.gauge_of("port_connections", help, &labels, *count as f64);
         }
         self.api.metrics(sample);
+        self.credentials.issuers().metrics(sample);
         super::system::announcer_metrics(self.access.announcer(), sample);
         self.adapters.values().for_each(|adapter| adapter.metrics(sample));
         let refusals = self.access.log.refusals() as f64;

@@ -36,8 +36,15 @@ const UNREPORTED: &str = "unreported";
 /// The prefix of the directories that hold the files of replaced nodes.
 const BEFORE: &str = "before-";
 /// What a node without data may have noted. None of it is true of the new data.
-const NOTES: [&str; 6] =
-    ["members", "monitors", "second-cluster", "copy-of-node", "other-cluster", "removed"];
+const NOTES: [&str; 7] = [
+    "members",
+    "monitors",
+    "oidc-keys.json",
+    "second-cluster",
+    "copy-of-node",
+    "other-cluster",
+    "removed",
+];
 /// A node's other files. Anything else in the directory is not the node's, and is never moved.
 const DATA: [&str; 11] = [
     "identity",

@@ -12,6 +12,7 @@ use super::Settings;
 use super::check_adapters::check_adapters;
 use super::check_cluster::check_cluster;
 use super::check_tls::check_tls;
+use crate::core::oidc::OidcSettings;
 use crate::node::known_peers;
 use crate::node::listeners::{self, Listener, Serves};
 use crate::support::env::memory;
@@ -76,6 +77,7 @@ fn check_all(settings: &Settings, undialable: Level) -> Vec<Finding> {
     check_cluster_name(settings, &mut findings);
     check_memory(settings, &mut findings);
     check_tokens(settings, &mut findings);
+    check_oidc(settings, &mut findings);
     check_peer_admission(settings, &mut findings);
     check_tls(settings, &mut findings);
     check_adapters(settings, &mut findings);
@@ -181,6 +183,22 @@ fn check_tokens(settings: &Settings, findings: &mut Findings) {
         if file.is_none() && also.is_some() {
             findings.error(&also_key, format!("a second token needs a first: set {key}"));
         }
+    }
+}
+
+fn check_oidc(settings: &Settings, findings: &mut Findings) {
+    let Some(path) = &settings.oidc_file else { return };
+    let (key, shown) = ("oidc_file", path.display());
+    if settings.client_token_file.is_none() {
+        findings
+            .error(key, "a node without a client token admits everybody: set client_token_file");
+    }
+    match OidcSettings::read(path).map(|read| read.names().join(", ")) {
+        Err(why) => findings.error(key, why),
+        Ok(names) if names.is_empty() => {
+            findings.warn(key, format!("{shown} has no [[issuer]], so every JWT is refused"));
+        }
+        Ok(names) => findings.ok(key, format!("read {shown}: {names}")),
     }
 }
 

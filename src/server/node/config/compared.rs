@@ -22,6 +22,7 @@ impl Settings {
             ("election_timeout", format_duration(self.consensus.election_timeout).to_string()),
             ("event_bytes_max", self.event_bytes_max.to_string()),
             ("metrics_proxies_max", self.metrics_proxies_max.to_string()),
+            ("oidc_file", presence(&self.oidc_file)),
             ("sqs_account", self.effective_sqs_account().into()),
             ("tls_bridge_ca_file", presence(&self.tls_bridge_ca_file)),
             ("webhook_allow", Vec::from_iter(allowed).join(", ")),

@@ -24,6 +24,7 @@ const RELOADED: &[&str] = &[
     "log",
     "memory_bytes_max",
     "metrics_proxies_max",
+    "oidc_file",
     "stay_if_overloaded",
     "tls_bridge_ca_file",
     "tls_ca_file",
@@ -122,6 +123,9 @@ pub struct Settings {
     /// File with a second client token that is accepted.
     #[serde(with = "optional")]
     pub client_token_also_file: Option<PathBuf>,
+    /// TOML file with the OIDC issuers whose JWTs are accepted, and the rules that map them to users.
+    #[serde(with = "optional")]
+    pub oidc_file: Option<PathBuf>,
 
     /// PEM file with the node's certificate, followed by any intermediate ones.
     #[serde(with = "optional")]
@@ -256,6 +260,7 @@ impl Default for Settings {
             advertise_host: None,
             cluster_token_also_file: None,
             client_token_also_file: None,
+            oidc_file: None,
             tls_cert_file: None,
             tls_key_file: None,
             tls_ca_file: None,

@@ -40,6 +40,7 @@ fn files(settings: &Settings) -> Vec<PathBuf> {
         &settings.client_token_file,
         &settings.cluster_token_also_file,
         &settings.client_token_also_file,
+        &settings.oidc_file,
         &settings.tls_ca_file,
         &settings.tls_bridge_ca_file,
         &settings.webhook_ca_file,

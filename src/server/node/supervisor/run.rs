@@ -157,6 +157,7 @@ fn spawn_components(node: &RunningNode, context: &NodeContext, tasks: &mut JoinS
     tasks.spawn(node.run_comparison(context));
     tasks.spawn(node.run_api(context));
     tasks.spawn(node.follow_access(context));
+    tasks.spawn(context.ports.credentials.issuers().clone().run(context.settings.data_dir.clone()));
 }
 
 /// Waits until no task of the run holds the data directory.
