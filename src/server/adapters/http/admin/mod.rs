@@ -23,6 +23,7 @@ mod proxies;
 mod qos;
 mod quotas;
 mod rights;
+mod sign_in;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -62,6 +63,7 @@ pub(super) fn routes() -> OpenApiRouter<Api> {
         dead_letters::routes,
         erasure::routes,
         users::routes,
+        sign_in::routes,
         rights::routes,
         quotas::routes,
         hosts::routes,
