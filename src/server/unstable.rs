@@ -40,6 +40,7 @@ pub mod fuzz {
     pub use crate::core::filter::fuzz::find_in_json;
     pub use crate::core::filter::{Members, Selector, SelectorSet};
     pub use crate::core::offline::fuzz::restore_in_memory;
+    pub use crate::core::oidc::fuzz::check_oidc;
 }
 
 pub mod http {
@@ -83,6 +84,10 @@ pub mod tls {
         CERTIFICATE_DAYS_MAX, Issued, NodeTls, Port, TlsFiles, TlsMode, init_certificates,
         network_of_environment,
     };
+}
+
+pub mod oidc {
+    pub use crate::core::oidc::limits;
 }
 
 pub mod webhook {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use aqueduct::unstable::filter::limits as filter;
 use aqueduct::unstable::http::limits as http;
 use aqueduct::unstable::machine;
+use aqueduct::unstable::oidc::limits as oidc;
 use aqueduct::unstable::types::limits as common;
 use aqueduct::unstable::webhook::limits as webhook;
 
@@ -164,6 +165,22 @@ fn the_page_of_limits_is_current() {
             FAILURES_KEPT_MAX
         ]
     ));
+    let issuers = rows!(
+        "src/server/core/oidc/limits.rs",
+        oidc,
+        [
+            ISSUERS_MAX,
+            LEEWAY,
+            KEYS_MAX,
+            KEYS_AGE_MAX,
+            FETCH_PAUSE_MIN,
+            FETCH_WAIT_MAX,
+            REQUEST_TIME_MAX,
+            ANSWER_BYTES_MAX,
+            SIGN_INS_MAX,
+            SIGN_IN_BYTES_MAX
+        ]
+    );
     let sections = [
         ("Events and publishing", events),
         ("Consumers", consumers),
@@ -171,6 +188,7 @@ fn the_page_of_limits_is_current() {
         ("Schedules", schedules),
         ("Filters", filters),
         ("Users and nodes", users),
+        ("OIDC issuers", issuers),
         ("Archives", archives),
         ("Bridges", bridges),
         ("HTTP", requests),
