@@ -993,6 +993,19 @@ tests:
             exp_annotations:
               summary: "A credential of user shop expires within 14 days: token"
               runbook: docs/operate/alerts.md#aqueducttokenexpiring
+  - name: AqueductIssuerKeysOld
+    interval: 1m
+    input_series:
+      - {series: 'aqueduct_oidc_keys_age_seconds{job="aqueduct",instance="n1",issuer="company"}', values: 1200+60x60}
+      - {series: 'aqueduct_oidc_keys_age_seconds{job="aqueduct-quiet",instance="n1",issuer="company"}', values: 600x60}
+    alert_rule_test:
+      - alertname: AqueductIssuerKeysOld
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: aqueduct, instance: n1, issuer: company}
+            exp_annotations:
+              summary: "n1 has not fetched the keys of the issuer company for an hour"
+              runbook: docs/operate/alerts.md#aqueductissuerkeysold
   - name: AqueductReloadFailed
     interval: 1m
     input_series:

@@ -484,6 +484,12 @@ groups:
         annotations:
           summary: "A credential of user {{ $labels.user }} expires within 14 days: {{ $labels.credential }}"
           runbook: docs/operate/alerts.md#aqueducttokenexpiring
+      - alert: AqueductIssuerKeysOld
+        expr: aqueduct_oidc_keys_age_seconds > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not fetched the keys of the issuer {{ $labels.issuer }} for an hour"
+          runbook: docs/operate/alerts.md#aqueductissuerkeysold
       - alert: AqueductReloadFailed
         expr: aqueduct_last_reload_successful == 0
         for: 5m

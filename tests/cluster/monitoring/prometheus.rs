@@ -68,12 +68,18 @@ fn each_alert_has_a_case_and_a_runbook() {
 
 #[tokio::test]
 async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
-    let settings = "tls_mode = 'optional'\nwebhook_allow = ['127.0.0.1']\n\
-                    udp = '127.0.0.1:0'\nudp_allow = '127.0.0.1'\n";
-    let cluster = tls_cluster(1, settings).await;
-    // The other end of the bridge and of the webhook, which never answers.
+    // The other end of the bridge, the webhook and the issuer, which never answers.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (addr, failing) = (silent.local_addr().unwrap().to_string(), "data.n / 0 = 1");
+    let issuers = tempfile::NamedTempFile::new().unwrap();
+    let issuer = format!("[[issuer]]\nname = 'corp'\nurl = 'http://{addr}'\naudiences = ['a']\n");
+    std::fs::write(&issuers, issuer).unwrap();
+    let settings = format!(
+        "tls_mode = 'optional'\nwebhook_allow = ['127.0.0.1']\n\
+         udp = '127.0.0.1:0'\nudp_allow = '127.0.0.1'\noidc_file = {:?}\n",
+        issuers.path()
+    );
+    let cluster = tls_cluster(1, &settings).await;
     for command in [
         &["proxy", "create", "default", "filtered", "--filter", failing][..],
         &["proxy", "create", "default", "hook", "--webhook", &format!("http://{addr}/")],
