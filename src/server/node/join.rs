@@ -226,6 +226,7 @@ fn member_client(
         AdminOptions {
             servers,
             token: admin_context.replica().token(),
+            token_source: None,
             name: format!("node {}", admin_context.replica().me()),
             cluster: Some(admin_context.cluster()),
             patience,
