@@ -115,7 +115,7 @@ async fn an_exclusive_proxy_keeps_its_holder_when_the_token_is_replaced() {
         client.subscribe(Name::default_channel(), options).await.unwrap()
     }
     let cluster = secured_cluster(1, "").await;
-    add_shop(&cluster).await;
+    let file = add_shop(&cluster).await;
     cluster.lines(&["proxy", "create", "default", "w", "--qos", "exclusive_consumer=true"]).await;
     let client = connect(&cluster).await;
     let mut holder = attach(&client).await;
@@ -127,7 +127,9 @@ async fn an_exclusive_proxy_keeps_its_holder_when_the_token_is_replaced() {
     // With an unsettled event, and then without one.
     for (seq, unsettled) in [(2, &[1, 2][..]), (3, &[3])] {
         let mut events = client.observe();
-        rotate(&cluster).await;
+        // A holder without leases has little time to return, so its file changes during the overlap.
+        let file = file.to_str().unwrap();
+        cluster.lines(&["user", "rotate", "shop", "--overlap", "1s", "--token-out", file]).await;
         reconnected(&mut events).await;
         cluster.lines(&["pub", "default", "next"]).await;
         let next = soon(holder.next()).await.unwrap();

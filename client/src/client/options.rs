@@ -111,8 +111,8 @@ impl Options {
     /// Reads the token from a file for each connection, so that it can be replaced while the client
     /// runs. A missing or empty file leaves the former token in force, and fails the first connection.
     ///
-    /// Once the client has been admitted, `unauthorized` does not end it. It reads the file every
-    /// second, and resumes when the cluster accepts the token.
+    /// Once the client has been admitted, `unauthorized` does not end it. It reads the file for each
+    /// attempt, and resumes when the cluster accepts the token.
     pub fn with_token_file(self, path: impl Into<PathBuf>) -> Options {
         Options { token_source: Some(TokenSource::file(path)), ..self }
     }

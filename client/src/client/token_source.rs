@@ -18,7 +18,7 @@ use crate::types::{Code, Rejection};
 /// The longest that a reconnection waits for a token before it tries the former one. That may still
 /// be valid, and the client has only seconds to claim its leases.
 const RECONNECT_WAIT: Duration = Duration::from_secs(1);
-/// The pause between two fetches while no server admits the client.
+/// The pause between two calls of a function while no server admits the client.
 const FETCH_PAUSE: Duration = Duration::from_secs(1);
 
 /// A token, `None` if the former one is still current, or why there is none.
@@ -146,13 +146,14 @@ impl TokenSource {
     }
 
     /// Like [`Self::fetch`], for an attempt to connect that has a former token. It waits only briefly,
-    /// and does nothing during or just after another fetch.
+    /// and does nothing during another fetch, or just after a call of a function.
     pub(super) async fn refresh(&self, env: &impl Runtime, within: Duration) {
         let is_due = {
             let state = self.state.lock();
             let is_recent =
                 state.fetched_at.is_some_and(|at| env.wall().abs_diff(at) < FETCH_PAUSE);
-            !is_recent && state.running_fetch().is_none()
+            let is_file = matches!(*self.origin, Origin::File(_));
+            (is_file || !is_recent) && state.running_fetch().is_none()
         };
         if is_due {
             // With a former token there is no error.
