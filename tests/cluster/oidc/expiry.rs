@@ -209,7 +209,9 @@ impl AtNode<'_> {
             tokio::select! {
                 biased;
                 () = &mut expiries => break publisher.publish(&Event::of_body("end")).await.unwrap().seq,
-                _ = pace.tick() => _ = publisher.publish(&Event::of_body("x")).await.unwrap(),
+                _ = pace.tick() => {
+                    publisher.publish(&Event::of_body("x")).await.unwrap();
+                }
             }
         }
     }
