@@ -206,14 +206,13 @@ impl AtNode<'_> {
         let mut expiries = std::pin::pin!(self.outlast_tokens());
         let mut pace = interval(Duration::from_millis(20));
         loop {
-            tokio::select! {
-                biased;
-                () = &mut expiries => break publisher.publish(&Event::of_body("end")).await.unwrap().seq,
-                _ = pace.tick() => {
-                    publisher.publish(&Event::of_body("x")).await.unwrap();
-                }
+            tokio::select! { biased;
+                () = &mut expiries => break,
+                _ = pace.tick() => {}
             }
+            publisher.publish(&Event::of_body("x")).await.unwrap();
         }
+        publisher.publish(&Event::of_body("end")).await.unwrap().seq
     }
 
     async fn read_natively(&self, channel: &str) -> Vec<u64> {
