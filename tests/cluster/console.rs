@@ -18,14 +18,14 @@ struct Browser {
     node: PathBuf,
     chromium: PathBuf,
     modules: PathBuf,
-    /// The result of [`build_workers`], for the tests that need it.
-    workers: Option<PathBuf>,
+    /// Variables with the paths that only some files of tests need.
+    paths: Vec<(&'static str, PathBuf)>,
 }
 
 impl Browser {
     fn find() -> Option<Browser> {
         let (node, chromium) = (tools::on_path("node")?, tools::on_path("chromium")?);
-        Some(Browser { node, chromium, modules: tools::console_modules()?, workers: None })
+        Some(Browser { node, chromium, modules: tools::console_modules()?, paths: Vec::new() })
     }
 
     /// Runs the tests of one file, and returns what they printed.
@@ -47,7 +47,7 @@ impl Browser {
         command.arg("--test-reporter=spec");
         command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/console").join(file));
         command.env("CONSOLE_TEST_SETUP", setup.to_string()).kill_on_drop(true);
-        command.envs(self.workers.iter().map(|dir| ("CONSOLE_TEST_WORKERS", dir)));
+        command.envs(self.paths.iter().cloned());
         let output = tokio::time::timeout(SOON * 10, command.output()).await;
         let output = output.expect("the tests end in time").expect("run node");
         assert!(output.status.success(), "{}", both(&output));
@@ -116,8 +116,21 @@ fn build_workers() -> Option<PathBuf> {
 #[tokio::test]
 async fn rights_and_refusals_are_the_servers() {
     let Some(browser) = Browser::find() else { return };
-    let browser = Browser { workers: build_workers(), ..browser };
+    let paths = build_workers().map(|dir| ("CONSOLE_TEST_WORKERS", dir)).into_iter().collect();
+    let browser = Browser { paths, ..browser };
     browser.run("sessions.js", &secured_cluster(1, "").await).await;
+}
+
+#[tokio::test]
+async fn people_sign_in_at_an_issuer_and_again_at_expiry() {
+    let (Some(browser), Some(modules)) = (Browser::find(), tools::issuer_modules()) else { return };
+    // The tests fill it, because the issuer must first know the node's address.
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("oidc.toml");
+    std::fs::write(&file, "").unwrap();
+    let cluster = secured_cluster(1, &format!("oidc_file = {file:?}\n")).await;
+    let paths = vec![("CONSOLE_TEST_ISSUER_MODULES", modules), ("CONSOLE_TEST_OIDC_FILE", file)];
+    Browser { paths, ..browser }.run("single-sign-on.js", &cluster).await;
 }
 
 #[tokio::test]

@@ -80,7 +80,8 @@ export async function until(read, expected = true) {
 class Tab {
   faults = [];
 
-  constructor(page, node) {
+  /** `issuer` is an origin to which the tab may go, but which a page of the console may not call. */
+  constructor(page, node, issuer) {
     Object.assign(this, { page, node });
     page.on("pageerror", (error) => this.faults.push(`uncaught: ${error.stack}`));
     page.on("dialog", (dialog) => {
@@ -88,8 +89,9 @@ class Tab {
       return dialog.dismiss();
     });
     page.on("request", (sent) => {
-      const isOwn = new URL(sent.url()).origin === node.url;
-      if (!isOwn) this.faults.push(`a request to another origin: ${sent.url()}`);
+      const { origin } = new URL(sent.url());
+      const isAllowed = origin === node.url || (origin === issuer && sent.isNavigationRequest());
+      if (!isAllowed) this.faults.push(`a request to another origin: ${sent.url()}`);
       if (sent.url().includes(rootToken)) this.faults.push("the token is in a URL");
     });
     page.on("response", (answer) => {
@@ -161,8 +163,8 @@ class Tab {
 /** A tab of root at the first node that an earlier test has left. A new one takes a new process. */
 let spareTab = null;
 
-async function newTab(route, { token = rootToken, node = nodes[0], colorScheme = "light" }, tabs) {
-  const tab = new Tab(await profile.newPage(), node);
+async function newTab(route, { token = rootToken, node = nodes[0], colorScheme = "light", issuer }, tabs) {
+  const tab = new Tab(await profile.newPage(), node, issuer);
   tabs.push(tab);
   await tab.page.emulateMedia({ colorScheme });
   await tab.open(route);

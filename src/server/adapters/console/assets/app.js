@@ -6,12 +6,14 @@
 
 import { endReadsWith } from "./lib/api.js";
 import { watchCluster } from "./lib/cluster.js";
+import { passToFirstWindow, takeAnswer } from "./lib/issuer.js";
 import { currentRoute } from "./lib/route.js";
-import { followSignOut, resume } from "./lib/session.js";
+import { followSignOut, onRenewalDue, resume } from "./lib/session.js";
 import { applyTheme } from "./lib/theme.js";
 import { findPage, sections } from "./pages/index.js";
-import { signInPage } from "./pages/sign-in.js";
+import { secondWindowPage, signInPage } from "./pages/sign-in.js";
 import { listenForKeys } from "./ui/keys.js";
+import { offerRenewal } from "./ui/renewal.js";
 import { shell } from "./ui/shell.js";
 
 const root = document.getElementById("app");
@@ -21,6 +23,7 @@ function start() {
   const frame = shell(allowed);
   root.replaceChildren(frame.element);
   followSignOut();
+  onRenewalDue(offerRenewal);
   watchCluster();
   listenForKeys(allowed);
 
@@ -40,7 +43,13 @@ function start() {
 }
 
 applyTheme();
-resume().then(start, (error) => {
-  root.replaceChildren(signInPage(error, start));
-  root.querySelector("input").focus();
-});
+const answer = takeAnswer();
+if (passToFirstWindow(answer)) {
+  root.replaceChildren(secondWindowPage());
+  window.close();
+} else {
+  resume(answer).then(start, (error) => {
+    root.replaceChildren(signInPage(error, start));
+    root.querySelector("input").focus();
+  });
+}

@@ -64,9 +64,9 @@ function noAnswer(method, status = 0, message = "this node does not answer") {
 
 const FOREIGN = "the answer is not that of a node, so something between the browser and the node has replaced it";
 
-/** Sends a request, and returns its response if the status is a success. */
-export async function send(method, route, { query, headers, body, signal } = {}) {
-  const authorization = token ? { Authorization: `Bearer ${token}` } : {};
+/** Sends a request, and returns its response if the status is a success. `bearer` replaces the session's token. */
+export async function send(method, route, { query, headers, body, signal, bearer = token } = {}) {
+  const authorization = bearer ? { Authorization: `Bearer ${bearer}` } : {};
   const response = await fetch(`v1/${route}${queryString(query)}`, {
     method,
     headers: { ...authorization, ...headers },
@@ -81,7 +81,7 @@ export async function send(method, route, { query, headers, body, signal } = {})
   const error = answer?.error?.message
     ? new ApiError(status, answer.error)
     : noAnswer(method, status, `the server answered ${status}`);
-  if (response.status === 401) onUnauthorized(error);
+  if (response.status === 401 && bearer === token) onUnauthorized(error);
   throw error;
 }
 

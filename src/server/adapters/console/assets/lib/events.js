@@ -128,7 +128,8 @@ export async function follow(channel, { from, filter, signal, onEvent, onGap, on
         else if (!event && data) onEvent(data);
       }
     } catch (error) {
-      if (error instanceof ApiError && !error.isTemporary) throw error;
+      // After a 401, the session ends or gets a new token.
+      if (error instanceof ApiError && !error.isTemporary && error.status !== 401) throw error;
     }
     await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
   }

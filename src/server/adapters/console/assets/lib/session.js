@@ -2,11 +2,18 @@
 // A sign-in has an id, which a duplicated tab and the tabs that use a kept token share.
 
 import { ApiError, api, useToken } from "./api.js";
+import { askInWindow, beginInTab, finishInTab, signInError } from "./issuer.js";
 import { SYSTEM_CHANNEL, learnRights } from "./rights.js";
 import { local, perTab } from "./storage.js";
 
 const TOKEN = "aqueduct.token";
 const SIGN_IN = "aqueduct.sign-in";
+/** Present if the issuer gave the tab its token, and so can give it another. */
+const FROM_ISSUER = "aqueduct.from-issuer";
+/** When the tab last went to the issuer without being asked to. */
+const RENEWED_AT = "aqueduct.renewed-at";
+/** A new token that is refused sooner has not just expired, and further ones would be refused too. */
+const RENEWAL_GAP_MS = 30_000;
 const EXPIRED = "aqueduct.expired";
 /** The ids of the latest sign-ins that were ended. They are stored, because a sleeping tab gets no message. */
 const ENDED = "aqueduct.ended";
@@ -17,8 +24,11 @@ const STORES = [perTab, local];
 export const session = { user: null, hasToken: false };
 
 let signInId = null;
+let renewalListener = () => {};
+let isRenewing = false;
 
 const endedIds = () => local.get(ENDED)?.split(" ") ?? [];
+const isFromIssuer = () => perTab.get(FROM_ISSUER) !== null;
 const newId = () => crypto.getRandomValues(new Uint32Array(2)).join("-");
 
 async function identify(token) {
@@ -31,8 +41,9 @@ async function identify(token) {
 
 function expire(refusal) {
   perTab.set(EXPIRED, refusal.message);
+  if (isFromIssuer()) renewalListener();
   // An open dialog may show a token that is never shown again. A later request gets here again.
-  if (!document.querySelector("dialog")) leave();
+  else if (!document.querySelector("dialog")) leave();
 }
 
 function keepToken(store, token) {
@@ -43,6 +54,7 @@ function keepToken(store, token) {
 function forgetToken(store) {
   store.remove(TOKEN);
   store.remove(SIGN_IN);
+  store.remove(FROM_ISSUER);
 }
 
 /** Continues with the token that the user has just been given in place of the old one. */
@@ -53,13 +65,73 @@ export function replaceToken(token) {
 }
 
 /** Continues with the stored token, or with none on a node that asks for none. */
-export function resume() {
+function resumeStored() {
   STORES.filter((store) => endedIds().includes(store.get(SIGN_IN))).forEach(forgetToken);
   const store = STORES.find((store) => store.get(TOKEN) !== null);
   if (!store) return identify("");
   signInId = store.get(SIGN_IN) ?? newId();
   store.set(SIGN_IN, signInId);
   return identify(store.get(TOKEN));
+}
+
+/** Continues with the token for the issuer's answer. It is stored first, because the node may not be ready. */
+async function resumeFromIssuer(answer) {
+  const token = await finishInTab(answer);
+  signInId = perTab.get(SIGN_IN) ?? newId();
+  STORES.forEach(forgetToken);
+  keepToken(perTab, token);
+  perTab.set(FROM_ISSUER, "");
+  try {
+    await resumeStored();
+  } catch (error) {
+    if (error.status !== 401) throw error;
+    forgetToken(perTab);
+    throw signInError(error);
+  }
+}
+
+/** Finds out who is signed in. `answer` is that of the issuer, if the tab has just come from there. */
+export async function resume(answer) {
+  if (answer) return resumeFromIssuer(answer);
+  try {
+    await resumeStored();
+  } catch (error) {
+    if (error.status !== 401 || !isFromIssuer()) throw error;
+    perTab.set(EXPIRED, error.message);
+    renewInTab();
+    // The page is being replaced.
+    await new Promise(() => {});
+  }
+}
+
+/** Sets what happens each time that the node refuses a token of the issuer. */
+export function onRenewalDue(listener) {
+  renewalListener = listener;
+}
+
+/** Goes to the issuer for a new token. If that cannot help, the page for signing in says why the old one ended. */
+export async function renewInTab() {
+  if (isRenewing) return;
+  isRenewing = true;
+  if (Math.abs(Date.now() - Number(perTab.get(RENEWED_AT))) < RENEWAL_GAP_MS) return leave();
+  perTab.set(RENEWED_AT, Date.now());
+  const url = await beginInTab().catch(() => null);
+  if (!url) return leave();
+  useToken("");
+  // The id of the sign-in stays, so that signing out in a duplicated tab still ends this one.
+  [TOKEN, FROM_ISSUER, EXPIRED].forEach(perTab.remove);
+  location.replace(url);
+}
+
+/** Gets a new token in a second window. The page shows what one person may see, so it must be the same one. */
+export async function renewInWindow() {
+  const token = await askInWindow();
+  const { name, identity } = await api.get("whoami", {}, { bearer: token, signal: null });
+  if (name !== session.user.name || identity.sub !== session.user.identity.sub) {
+    const message = `you have signed in as ${identity.name}, with the user ${name}, and this page belongs to another sign-in`;
+    throw signInError({ message, hint: "sign in as before, or copy what you have typed and reload the page" });
+  }
+  replaceToken(token);
 }
 
 export async function signIn(text, keep) {

@@ -1,19 +1,22 @@
-// Asks for a token, and says what the node waits for if it cannot check one yet.
+// Offers single sign-on, asks for a token, and says what the node waits for if it cannot check one yet.
 
 import { advice } from "../lib/advice.js";
 import { api, whyNotReady } from "../lib/api.js";
-import { sentence } from "../lib/format.js";
+import { sentence, visible } from "../lib/format.js";
+import { beginInTab, otherAddress, readOffer } from "../lib/issuer.js";
 import { poll } from "../lib/poll.js";
 import { signIn, takeExpiry } from "../lib/session.js";
 import { h, patch } from "../ui/dom.js";
 import { checkbox, formValues, textField } from "../ui/fields.js";
-import { detail, errorNote, note, prose } from "../ui/parts.js";
+import { button, detail, errorNote, note, prose } from "../ui/parts.js";
 import { brand } from "../ui/shell.js";
 
 const UNKNOWN_TOKEN = {
   message: "the cluster does not know this token",
   hint: "check that it is complete, and that it has not been rotated",
 };
+/** The node says what is wrong with such a token. */
+const isJwt = (token) => /\beyJ.*\..*\./.test(token);
 const expired = (reason) => ({ message: `your token is no longer valid: ${reason}`, hint: "sign in with a new one" });
 
 function waitNote({ isOutage }, reason) {
@@ -37,6 +40,33 @@ function showWait(element, error, waiting, onServing) {
   poll(look, { everyMs: 1000, signal: waiting.signal });
 }
 
+/** The way to the issuer, or null if the node has none. */
+async function singleSignOn(reason, problem) {
+  let offer;
+  try {
+    offer = await readOffer();
+  } catch (error) {
+    // A node that serves nothing has said so already.
+    const isNews = error.isOutage && !reason.isOutage;
+    return isNews && detail("Single sign-on is not available. ", prose(sentence(error.message)), " Reload to try again.");
+  }
+  const label = `Sign in with ${visible(offer.issuer)}`;
+  const href = otherAddress(offer);
+  // The secrets of an attempt are stored for one origin, so it must begin where it ends.
+  if (href) return detail(`${label} at `, h("a", { href }, new URL(href).host), ", or use a token here.");
+  const go = () =>
+    beginInTab().then(
+      (url) => location.assign(url),
+      (error) => problem.replaceChildren(errorNote(error)),
+    );
+  return [button(label, go, { kind: "primary" }), detail("Or use a token.")];
+}
+
+/** What the second window of a renewal shows, if the browser does not let it close itself. */
+export function secondWindowPage() {
+  return h("main", { class: "sign-in" }, brand(), detail("Close this window, and go on in the first one."));
+}
+
 /** `reason` is the error of the attempt without a new token. */
 export function signInPage(reason, onSignedIn) {
   const problem = h("div", { class: "problem" });
@@ -57,7 +87,7 @@ export function signInPage(reason, onSignedIn) {
     try {
       await signIn(token, keep !== undefined);
     } catch (error) {
-      problem.replaceChildren(errorNote(error.status === 401 ? UNKNOWN_TOKEN : error));
+      problem.replaceChildren(errorNote(error.status === 401 && !isJwt(token) ? UNKNOWN_TOKEN : error));
       submit.disabled = false;
       event.target.elements.token.select();
       return;
@@ -65,6 +95,8 @@ export function signInPage(reason, onSignedIn) {
     waiting.abort();
     onSignedIn();
   }
+
+  singleSignOn(reason, problem).then((way) => way && field.before(h("div", { class: "single-sign-on" }, way)));
 
   document.title = "Sign in · Aqueduct";
   return h(

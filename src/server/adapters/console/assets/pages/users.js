@@ -126,7 +126,8 @@ function rotateToken({ name }) {
     verb: "Rotate",
     async run({ overlap }) {
       const issued = await api.post(path`users/${name}/rotate`, { overlap_ms: Number(overlap) });
-      if (name === session.user.name) replaceToken(issued.token);
+      // Somebody who signed in at an issuer does not use this token, and keeps their own name in the records.
+      if (name === session.user.name && !session.user.identity) replaceToken(issued.token);
       showToken(issued);
     },
   });

@@ -1,6 +1,7 @@
 // What surrounds every page: the navigation, the user, and the state of the cluster.
 
 import { cluster, onClusterChange } from "../lib/cluster.js";
+import { visible } from "../lib/format.js";
 import { href } from "../lib/route.js";
 import { session, signOut } from "../lib/session.js";
 import { toggleTheme } from "../lib/theme.js";
@@ -31,11 +32,13 @@ function connection() {
 }
 
 function account(sections) {
-  const { name, rights } = session.user;
+  const { name, rights, identity } = session.user;
+  const role = rights.role ?? "user";
+  const [who, what] = identity ? [visible(identity.name), `as ${name} (${role})`] : [name, role];
   return h(
     "div",
     { class: "account" },
-    h("div", { class: "who" }, h("strong", {}, name), detail(rights.role ?? "user")),
+    h("div", { class: "who" }, h("strong", {}, who), detail(what)),
     iconButton("Keyboard shortcuts", "keyboard", () => showShortcuts(sections)),
     iconButton("Switch between light and dark", "theme", toggleTheme),
     session.hasToken && iconButton("Sign out", "leave", signOut),
