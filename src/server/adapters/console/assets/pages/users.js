@@ -164,8 +164,10 @@ function describe({ users }) {
     (list) =>
     ({ rights }) =>
       chips(patternsOf(rights, list), rights.role === "operator" ? "all" : "–");
-  const nameCell = ({ name, previous_token_until_ms: until }) => [
+  const nameCell = ({ name, no_token, expires_ms: end, previous_token_until_ms: until }) => [
     name,
+    no_token && detail("no token"),
+    end && detail(`token ${end > Date.now() ? "expires" : "expired"} ${clock(end)}`),
     until && detail(`old token works until ${clock(until)}`),
   ];
   return {
