@@ -72,6 +72,13 @@ func (x *exchange) Read(p []byte) (int, error) {
 	return x.Body.Read(p)
 }
 
+// buffer reads the body now, so that it outlasts the request's context, and frees the connection.
+func (x *exchange) buffer() {
+	body, _ := readAll(x, x.ContentLength) // A part of an answer is taken for a gateway's.
+	x.Body.Close()
+	x.Body = io.NopCloser(bytes.NewReader(body))
+}
+
 func (x *exchange) close() {
 	x.timer.Stop()
 	if x.Response != nil {
@@ -104,7 +111,7 @@ func (c *Client) leaveAfter(ctx context.Context, n *node, e *Error) {
 	switch {
 	case e.lacksRoom():
 		ending = "full"
-	case e.isFinal:
+	case e.isFinal || e.awaitsToken:
 		ending = "refused"
 	case ctx.Err() == nil:
 		ending = "unavailable"
@@ -117,7 +124,30 @@ func (c *Client) leaveAfter(ctx context.Context, n *node, e *Error) {
 }
 
 // open sends a request, and returns when the answer begins.
+// It sends it once more if the token is refused, and the source has another.
 func (c *Client) open(ctx context.Context, n *node, r request) (*exchange, *Error) {
+	if c.tokens == nil || c.life.Err() != nil {
+		return c.openWith(ctx, n, r, c.token)
+	}
+	token, e := c.tokens.current(ctx)
+	if e != nil {
+		return nil, e
+	}
+	x, e := c.openWith(ctx, n, r, token)
+	if e == nil && x.StatusCode == 401 {
+		x.buffer()
+		if next := c.tokens.afterRefusal(ctx, token); next != token {
+			x.close()
+			x, e = c.openWith(ctx, n, r, next)
+		}
+	}
+	if e == nil && x.StatusCode/100 == 2 {
+		c.tokens.wasAccepted.Store(true)
+	}
+	return x, e
+}
+
+func (c *Client) openWith(ctx context.Context, n *node, r request, token string) (*exchange, *Error) {
 	if c.life.Err() != nil {
 		return nil, ended(c.life, nil)
 	}
@@ -148,8 +178,8 @@ func (c *Client) open(ctx context.Context, n *node, r request) (*exchange, *Erro
 		req.Body = io.NopCloser(upload{req.Body, func() { x.timer.Reset(x.limit) }})
 	}
 	req.Header.Set("Content-Type", "application/json")
-	if c.token != "" {
-		req.Header.Set("Authorization", "Bearer "+c.token)
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	for name, value := range r.headers {
 		req.Header.Set(name, value)
@@ -205,11 +235,13 @@ func (c *Client) read(n *node, r request, x *exchange) *Error {
 	}
 	if status >= 400 && json.Unmarshal(body, &refusal) == nil && refusal.Error.Code != "" && refusal.Error.Message != "" {
 		c.answered.Store(true)
+		awaitsToken := status == 401 && c.tokens != nil && c.tokens.wasAccepted.Load()
 		return &Error{
 			Code: refusal.Error.Code, Message: refusal.Error.Message, Hint: refusal.Error.Hint, Status: status,
 			Version: refusal.Error.Version, Quota: refusal.Error.quota(), results: refusal.Results, at: refusal.At,
-			isFinal:   status < 500 && status != 408 && status != 421 && status != 429,
-			isUnknown: changes && status >= 500 && status != 503,
+			isFinal:     status < 500 && status != 408 && status != 421 && status != 429 && !awaitsToken,
+			isUnknown:   changes && status >= 500 && status != 503,
+			awaitsToken: awaitsToken,
 		}
 	}
 	e := &Error{
@@ -254,6 +286,7 @@ func (c *Client) insist(ctx context.Context, r request) *Error {
 }
 
 // repeat makes attempts until one succeeds, a node refuses, or the time is up.
+// Only a call without a timeout, as those of workers and streams are, waits for the renewal of a refused token.
 func (c *Client) repeat(ctx context.Context, timeout time.Duration, attempt func(context.Context) *Error) *Error {
 	began := time.Now()
 	limited := ctx
@@ -285,7 +318,8 @@ func (c *Client) repeat(ctx context.Context, timeout time.Duration, attempt func
 		}
 		isWrongAddress := e.Code == "bad_answer" && e.Status < 500 && !c.answered.Load() &&
 			attempts >= len(c.nodes) && time.Since(began) > 3*time.Second
-		if e.isFinal || isWrongAddress || len(untrusted) >= len(c.nodes) {
+		last.isFinal = e.isFinal || e.awaitsToken && timeout != NoLimit
+		if last.isFinal || isWrongAddress || len(untrusted) >= len(c.nodes) {
 			return last
 		}
 		var pause time.Duration

@@ -27,10 +27,16 @@ type Config struct {
 	_ struct{}
 	// URLs are the http addresses of all nodes, or that of a load balancer.
 	// An entry may list several, separated by commas. One without a scheme uses TLS with CAFile or TLS,
-	// and beyond loopback also with a Token.
+	// and beyond loopback also with a token.
 	URLs []string
 	// Token is a user's token.
 	Token string
+	// TokenFile is a file with the current token, in place of Token.
+	// It is read at most once a second, and after a node has refused its token.
+	TokenFile string
+	// TokenFunc returns the current token, in place of Token. It is called as often as TokenFile is read,
+	// and its context ends after ten seconds. The text of its error is not logged, since it may quote a token.
+	TokenFunc func(ctx context.Context) (string, error)
 	// CAFile is the PEM file of a private certificate authority. NewClient reads it once.
 	CAFile string
 	// TLS has further settings for https.
@@ -52,6 +58,7 @@ type Client struct {
 	patience  atomic.Int64 // The least silence that is allowed. It rises while the cluster is slow.
 	answered  atomic.Bool  // Whether a node has ever answered, which shows that the URLs are right.
 	token     string
+	tokens    *tokenSource // It is nil if the token is fixed.
 	timeout   time.Duration
 	log       *slog.Logger
 	propagate func(context.Context) map[string]string
@@ -65,8 +72,9 @@ type Client struct {
 
 // NewClient checks the configuration. It makes no request.
 func NewClient(config Config) (*Client, error) {
+	token, isValid := cleanToken(config.Token)
 	c := &Client{
-		token:     strings.TrimSpace(config.Token),
+		token:     token,
 		timeout:   or(config.Timeout, time.Minute),
 		log:       or(config.Logger, slog.Default()),
 		propagate: config.Propagate,
@@ -75,8 +83,12 @@ func NewClient(config Config) (*Client, error) {
 	if c.timeout < 0 {
 		return nil, errors.New("aqueduct: Timeout must not be negative")
 	}
-	if strings.ContainsFunc(c.token, func(r rune) bool { return r < ' ' || r > '~' }) {
+	if !isValid {
 		return nil, errors.New("aqueduct: Token has a character that no token has")
+	}
+	var err error
+	if c.tokens, err = newTokenSource(c, config); err != nil {
+		return nil, err
 	}
 	secure := or(config.TLS, &tls.Config{}).Clone()
 	secure.NextProtos = nil
@@ -95,7 +107,7 @@ func NewClient(config Config) (*Client, error) {
 	}
 	for i, text := range strings.Fields(strings.ReplaceAll(strings.Join(config.URLs, " "), ",", " ")) {
 		if !strings.Contains(text, "://") {
-			text = schemeOf(text, c.token != "", config.CAFile != "" || config.TLS != nil) + text
+			text = schemeOf(text, c.token != "" || c.tokens != nil, config.CAFile != "" || config.TLS != nil) + text
 		}
 		u, err := url.Parse(text)
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" {

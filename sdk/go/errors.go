@@ -14,7 +14,7 @@ var (
 	ErrOutcomeUnknown = errors.New("aqueduct: the outcome is unknown")
 	// ErrNotFound means that a channel, a proxy, a job or its result does not exist.
 	ErrNotFound = errors.New("aqueduct: not found")
-	// ErrNotAllowed means that the token is wrong, or lacks a right.
+	// ErrNotAllowed means that the token is wrong or missing, or lacks a right.
 	ErrNotAllowed = errors.New("aqueduct: not allowed")
 	// ErrFull means that there was no room until the time was up.
 	ErrFull = errors.New("aqueduct: no room")
@@ -60,11 +60,12 @@ type Error struct {
 	// Quota is the name of the quota that has refused the request, if one has.
 	Quota string
 
-	isFinal   bool // A repeat would be refused as well.
-	isUnknown bool
-	results   []itemResult
-	at        *refusedItem
-	cause     error
+	isFinal     bool // A repeat would be refused as well.
+	isUnknown   bool
+	awaitsToken bool // The token is refused, but its source has worked before, and so may renew it.
+	results     []itemResult
+	at          *refusedItem
+	cause       error
 }
 
 type refusedItem struct{ Publish *int }
@@ -92,7 +93,7 @@ func (e *Error) Is(target error) bool {
 	case ErrNotFound:
 		return e.Code == "not_found" || e.has(404)
 	case ErrNotAllowed:
-		return e.has(401, 403)
+		return e.has(401, 403) || e.Code == "no_token"
 	case ErrFull:
 		return e.has(429)
 	case ErrVersionConflict:

@@ -89,10 +89,12 @@ func (c *Client) Publish(ctx context.Context, channel string, data any, options 
 	return accepted.of(channel, id, options), nil
 }
 
-// offer publishes an event that does not wait for room.
+// offer publishes a worker's event, which waits for a new token but not for room.
 func (c *Client) offer(ctx context.Context, channel string, event []byte) *Error {
+	ctx, cancel := context.WithTimeoutCause(ctx, c.timeout, errSilent)
+	defer cancel()
 	var full *Error
-	e := c.repeat(ctx, c.timeout, func(ctx context.Context) *Error {
+	e := c.repeat(ctx, NoLimit, func(ctx context.Context) *Error {
 		_, e := c.share(ctx, channel, event)
 		if e.has(429) {
 			full = e

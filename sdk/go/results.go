@@ -204,11 +204,11 @@ type explained struct {
 
 func (e *explained) isOfNode() bool { return e.Proxies != nil }
 
-// explain asks what has become of a job that a worker has had.
+// explain asks what has become of a job that a worker has had, until ctx ends.
 func (c *Client) explain(ctx context.Context, job Accepted) (fate, *Error) {
 	query := url.Values{"proxy": {queueProxy}, "seq": {strconv.FormatUint(job.Seq, 10)}}
 	answer := &explained{}
-	e := c.call(ctx, request{method: "GET", path: channelPath(job.Channel) + "/explain?" + query.Encode(), into: answer})
+	e := c.insist(ctx, request{method: "GET", path: channelPath(job.Channel) + "/explain?" + query.Encode(), into: answer})
 	if e != nil || len(answer.Proxies) == 0 {
 		return fate{}, e
 	}
