@@ -47,7 +47,12 @@ export class Address {
 }
 
 /** Reads a client's arguments. No error quotes them, because a malformed one may still have a secret. */
-export function addresses(urls: string | readonly string[], token = "", ca?: string | Uint8Array): Address[] {
+export function addresses(
+  urls: string | readonly string[],
+  token = "",
+  ca?: string | Uint8Array,
+  hasTokenSource = false,
+): Address[] {
   const listed = typeof urls === "string" ? urls.split(",") : (urls ?? []);
   const texts = [...new Set(listed.map((url) => String(url ?? "").trim()))].filter((url) => url);
   if (texts.length === 0) throw new TypeError("give the URL of at least one node, such as http://127.0.0.1:7403");
@@ -58,8 +63,8 @@ export function addresses(urls: string | readonly string[], token = "", ca?: str
     const full = text.includes("://") ? text : `${authority ? "https" : "http"}://${text}`;
     let url = /^https?:/i.test(full) && URL.canParse(full) ? new URL(full) : undefined;
     // Credentials cross a network in clear only after `http://`.
-    if (url && full !== text && (token.trim() || url.username || url.password) && !LOOPBACK.test(url.hostname))
-      url = new URL(`https://${text}`);
+    const hasCredentials = hasTokenSource || token.trim() || url?.username || url?.password;
+    if (url && full !== text && hasCredentials && !LOOPBACK.test(url.hostname)) url = new URL(`https://${text}`);
     // These are what remains of a password that was not percent-encoded.
     if (!url || url.search || url.hash || url.pathname.includes("@")) {
       throw new TypeError(`URL ${index + 1} is not the URL of a node's http port, as http://node1:7403 is`);

@@ -18,6 +18,8 @@ export interface Patience {
   isEndless?: boolean;
   /** It settles a job, so only the time for which its worker has been stopping counts towards the timeout. */
   stoppingMs?: () => number | undefined;
+  /** It goes on while a refused token awaits renewal, as endless calls and settlements always do. */
+  outlastsToken?: boolean;
 }
 
 /** One attempt of a call. */
@@ -79,7 +81,7 @@ export async function poll<T>(
 
 /** Repeats `attempt` until it has a value. Throws `AqueductError` for a certain refusal, and else `OutcomeUnknown`. */
 export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, patience: Patience = {}): Promise<T> {
-  const { signal, isEndless, stoppingMs } = patience;
+  const { signal, isEndless, stoppingMs, outlastsToken = isEndless || !!stoppingMs } = patience;
   const began = now();
   const deadline = isEndless ? Infinity : began + nodes.timeoutMs;
   const leftMs = () => Math.max(stoppingMs ? nodes.timeoutMs - (stoppingMs() ?? 0) : deadline - now(), ATTEMPT_MS_MIN);
@@ -105,13 +107,16 @@ export async function repeat<T>(nodes: Nodes, attempt: Attempt<T>, patience: Pat
     const isForeign = problem.code === "bad_answer" && status < 500;
     const isWrongAddress =
       isForeign && !nodes.hasAnswered && attempts >= nodeCount && now() - began >= WRONG_ADDRESS_MS;
-    const isFinal = outcome.isFinal || isWrongAddress || untrusted?.size === nodeCount;
+    const isRefused = outcome.isFinal || (outcome.awaitsToken && !outlastsToken);
+    const isFinal = isRefused || isWrongAddress || untrusted?.size === nodeCount;
     const isFirstRound = attempts < nodeCount && !wasFull;
     const pauseMs = isFirstRound ? 0 : Math.min(50 * attempts, PAUSE_MS_MAX) * (1 + Math.random());
     const goesOn = stoppingMs ? repeatsSettlement(stoppingMs(), nodes.timeoutMs) : now() + pauseMs < deadline;
     if (isFinal || !goesOn) {
       const error = new AqueductError(problem, outcome.status, outcome.results);
-      throw (isFinal || wasFull || isForeign) && !mayHaveEffect ? error : new OutcomeUnknown(error);
+      throw (isFinal || wasFull || isForeign || outcome.awaitsToken) && !mayHaveEffect
+        ? error
+        : new OutcomeUnknown(error);
     }
     if ((attempts - nodeCount - 1) % ATTEMPTS_PER_WARNING === 0)
       nodes.log.warn({ message: problem.message, hint: "trying again" });

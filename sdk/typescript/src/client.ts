@@ -37,6 +37,7 @@ import {
   type LastOptions,
   type SubjectsOptions,
 } from "./subjects.js";
+import { sourceOf, type TokenFunction } from "./token-source.js";
 import { eventAttributes, inSendSpan } from "./tracing.js";
 import { transact, type TransactionOptions } from "./transactions.js";
 import type { WorkOptions, WorkSource } from "./work-options.js";
@@ -44,8 +45,13 @@ import { Worker } from "./worker.js";
 
 /** How to reach a cluster. */
 export interface ClientOptions {
-  /** A user's token. It replaces credentials in the URLs. */
-  token?: string;
+  /**
+   * A user's token, or a function that returns the current one. It replaces credentials in the URLs.
+   * The function is called at most once a second, and after a node has refused its token.
+   */
+  token?: string | TokenFunction;
+  /** The path of a file with the current token, in place of `token`. It is read as often as that function. */
+  tokenFile?: string;
   /** The certificate of a private authority: its PEM text, or the path of its file. */
   ca?: string | Uint8Array;
   /** How long a request is repeated across the nodes: 60,000. Keep it below the channels' `dedup_window`. */
@@ -78,17 +84,23 @@ export class Client {
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
     const {
       token,
+      tokenFile,
       ca,
       timeoutMs: timeout = 60_000,
       log,
       toJson,
-    } = given(options, ["token", "ca", "timeoutMs", "log", "toJson"]);
-    checkType("token", token || undefined, "string");
+    } = given(options, ["token", "tokenFile", "ca", "timeoutMs", "log", "toJson"]);
+    const fixedToken = typeof token === "function" ? "" : token || "";
+    checkType("token", fixedToken, "string");
+    checkType("tokenFile", tokenFile, "string");
     checkType("log", log, "function");
     checkType("toJson", toJson, "function");
     const timeoutMs = Number(timeout); // it may come from the environment
     if (!(timeoutMs >= 0)) throw new RangeError(`timeoutMs must be 0 or more, not ${timeout}`);
-    this.#nodes = standIns.get(options) ?? new Nodes(addresses(urls, token || "", ca), timeoutMs, new Log(log));
+    const ownLog = new Log(log);
+    const source = sourceOf(token, tokenFile, timeoutMs, ownLog);
+    this.#nodes =
+      standIns.get(options) ?? new Nodes(addresses(urls, fixedToken, ca, !!source), timeoutMs, ownLog, source);
     this.#publisher = new Publisher(this.#nodes, this.#slots);
     this.#toJson = toJson;
   }

@@ -49,7 +49,8 @@ export const KEEP_WAITING = "keep-waiting";
 /** A long body is written in parts, each of which shows progress. */
 const PART_BYTES = 64 * 1024;
 const SILENT = { code: "SILENT", message: "no answer in time" };
-const CANCELLED = { code: "CANCELLED", message: "no answer in time" };
+/** Why a request has ended that nobody awaits any more. */
+export const CANCELLED = { code: "CANCELLED", message: "no answer in time" };
 const TOO_LONG = { code: "TOO_LONG", message: "the answer is too long" };
 const outsideCalls = new AsyncResource("AqueductRequest");
 

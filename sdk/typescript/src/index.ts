@@ -38,5 +38,6 @@ export type { Schedule, ScheduleOptions } from "./schedules.js";
 export type { Backlog, ProxyOptions, Qos } from "./settings.js";
 export type { StreamOptions } from "./stream.js";
 export type { Cancellation, CancelOptions, LastOptions, SubjectsOptions } from "./subjects.js";
+export type { TokenFunction } from "./token-source.js";
 export type { Ack, TransactionOptions } from "./transactions.js";
 export type { WorkOptions, WorkSource } from "./work-options.js";

@@ -2,7 +2,7 @@
 
 import type { Address } from "./addresses.js";
 import type { Problem } from "./errors.js";
-import { exchange, type Message } from "./exchange.js";
+import { CANCELLED, exchange, type Message } from "./exchange.js";
 import type { Log, Warning } from "./log.js";
 import { endingOf, ofAnswer, ofBroken, type Outcome } from "./outcomes.js";
 import type { Pin } from "./pin.js";
@@ -10,6 +10,7 @@ import type { Pool } from "./pool.js";
 import { leavesNode } from "./rules.js";
 import type { Cancellation } from "./signals.js";
 import { now } from "./timers.js";
+import type { TokenSource } from "./token-source.js";
 
 /** A request to any node. */
 export interface Request extends Message {
@@ -51,6 +52,7 @@ export class Nodes {
     /** How long a call is repeated. */
     readonly timeoutMs: number,
     readonly log: Log,
+    readonly tokenSource?: TokenSource,
   ) {
     this.#current = addresses[0];
   }
@@ -100,7 +102,10 @@ export class Nodes {
       const target = pin?.target();
       const address = target?.address ?? request.to ?? this.#current;
       const pinned = target && { ...request, headers: { ...request.headers, "aqueduct-instance": target.instance } };
-      const outcome = await this.#sendTo<T>(address, target?.pool ?? address.pool, pinned ?? request, cancellation);
+      const send = (sent: Request) => this.#sendTo<T>(address, target?.pool ?? address.pool, sent, cancellation);
+      const outcome = await (this.tokenSource
+        ? sendWithToken(this.tokenSource, pinned ?? request, send, cancellation)
+        : send(pinned ?? request));
       if ("value" in outcome) {
         const { warnings, instance } = outcome.value as { warnings?: Warning[]; instance?: string };
         if (Array.isArray(warnings)) warnings.forEach((warning) => this.log.warn(warning));
@@ -154,4 +159,28 @@ export class Nodes {
   #usualLimitMs(silenceMs = SILENCE_MS): number {
     return Math.max(Math.min(silenceMs, SILENCE_MS, this.timeoutMs / 4), SILENCE_MS_MIN);
   }
+}
+
+/** Sends a request with the source's token, and once more if that is refused and the source has another. */
+async function sendWithToken<T>(
+  source: TokenSource,
+  request: Request,
+  send: (request: Request) => Promise<Outcome<T>>,
+  cancellation: Cancellation,
+): Promise<Outcome<T>> {
+  const sendWith = (token: string) =>
+    send({ ...request, headers: { ...request.headers, authorization: `Bearer ${token}` } });
+  const isRefused = (outcome: Outcome<T>) => "problem" in outcome && outcome.status === 401;
+  const token = await source.current(cancellation);
+  if (cancellation.isCancelled) return ofBroken("the client", { ...CANCELLED, wasSent: false });
+  if (!token)
+    return { problem: { code: "no_token", message: source.problem, hint: "" }, isFinal: true, mayHaveEffect: false };
+  let outcome = await sendWith(token);
+  if (isRefused(outcome)) {
+    const next = await source.afterRefusal(token, cancellation);
+    if (next !== token && !cancellation.isCancelled) outcome = await sendWith(next);
+  }
+  if ("value" in outcome) source.wasAccepted = true;
+  else if (isRefused(outcome) && source.wasAccepted) return { ...outcome, isFinal: false, awaitsToken: true };
+  return outcome;
 }

@@ -17,6 +17,8 @@ export interface Failure {
   /** Whether a repeat would be refused as well. */
   isFinal: boolean;
   mayHaveEffect: boolean;
+  /** The token is refused, but its source has worked before. Only workers and streams wait for a new one. */
+  awaitsToken?: boolean;
 }
 
 /** The result of one attempt. */
@@ -73,7 +75,7 @@ export function lacksRoom(failure: Failure): boolean {
 /** How an attempt has ended that was not cancelled. */
 export function endingOf(failure: Failure): RequestEnding {
   if (lacksRoom(failure)) return "full";
-  return failure.isFinal ? "refused" : "unavailable";
+  return failure.isFinal || failure.awaitsToken ? "refused" : "unavailable";
 }
 
 function parseIfJson(text: string): Record<string, unknown> | undefined {

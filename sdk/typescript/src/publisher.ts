@@ -45,7 +45,7 @@ export class Publisher {
       const outcome = await this.#joiner.attempt(path, json, cancellation);
       return "problem" in outcome && isFull(outcome) ? { ...outcome, isFinal: true } : outcome;
     };
-    await repeat(this.nodes, attempt, { signal });
+    await repeat(this.nodes, attempt, { signal, outlastsToken: true });
   }
 
   /** Publishes events in a request of their own, which `send` repeats. */

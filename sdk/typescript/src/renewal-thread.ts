@@ -2,9 +2,11 @@
 //
 // A worker writes its tokens into shared memory, so a job costs no message. The thread reads them only when the
 // worker's own renewals have stopped. If it reads during a write, a node refuses the broken token, and nothing else.
+// The client's own token comes the same way, unless the thread can read it from its file.
 
 import { Worker } from "node:worker_threads";
 import type { Nodes } from "./nodes.js";
+import { FILE_PADDING, TOKEN } from "./token-source.js";
 
 /** The places of the shared numbers. The first two count the worker's timer ticks and its finished renewals. */
 const TICKS = 0;
@@ -21,17 +23,36 @@ const THREAD = `
 const { parentPort } = require("node:worker_threads");
 const timers = new Map();
 
-function post({ options, prefix }, path, body) {
+// Returns what gives the header with the latest token: that of the file, or else that of the event loop.
+function follow({ shared, file }) {
+  let token;
+  let lastShared;
+  const take = (text) => ${String(TOKEN)}.test(text) && (token = text);
+  return () => {
+    const text = Buffer.from(shared.slice(0, shared.indexOf(0))).toString("latin1");
+    if (text !== lastShared) take((lastShared = text));
+    try {
+      if (file) take(require("node:fs").readFileSync(file, "latin1").replace(${String(FILE_PADDING)}, "").trim());
+    } catch {
+      // The file is being replaced.
+    }
+    return { authorization: "Bearer " + token };
+  };
+}
+
+function post({ options, prefix }, path, credentials, body) {
+  const headers = { ...options.headers, ...credentials };
   return new Promise((resolve) => {
     const request = require(options.protocol === "https:" ? "node:https" : "node:http").request(
-      { ...options, method: "POST", path: prefix + path, agent: false, signal: AbortSignal.timeout(5000) },
+      { ...options, headers, method: "POST", path: prefix + path, agent: false, signal: AbortSignal.timeout(5000) },
       (response) => resolve(response.on("error", () => {}).resume().statusCode === 200),
     );
     request.on("error", () => resolve(false)).end(JSON.stringify(body));
   });
 }
 
-function watch({ id, numbers, bytes, nodes, path, consumer, periodMs, blockedMsMax }) {
+function watch({ id, numbers, bytes, source, nodes, path, consumer, periodMs, blockedMsMax }) {
+  const credentials = source && follow(source);
   const changed = [TICKS, RENEWALS].map(() => ({ value: -1, at: 0 }));
   const ageOf = (place) => {
     const value = Atomics.load(numbers, place);
@@ -49,7 +70,7 @@ function watch({ id, numbers, bytes, nodes, path, consumer, periodMs, blockedMsM
     const asked = turn++;
     while (tokens.length > 0) {
       const body = { touch: tokens.splice(0, ${TOKENS_MAX}), lease_ms: leaseMs, consumer };
-      if (!(await post(nodes[asked % nodes.length], path, body))) return;
+      if (!(await post(nodes[asked % nodes.length], path, credentials?.(), body))) return;
       renewedAt = Math.max(renewedAt, began);
     }
     turn = asked;
@@ -103,7 +124,9 @@ export class RenewalThread {
     this.#sent = text;
     watched.add(this);
     thread ??= this.#start();
-    thread?.postMessage({ ...settings, numbers: this.#numbers, bytes: this.#bytes });
+    const { tokenSource } = this.nodes;
+    const source = tokenSource && { shared: tokenSource.shared, file: tokenSource.file };
+    thread?.postMessage({ ...settings, numbers: this.#numbers, bytes: this.#bytes, source });
   }
 
   /** Notes that the event loop runs. */

@@ -157,7 +157,7 @@ export class ResultWriter {
     const request = explainRequest(job.channel, { seq: String(job.seq) }, job.proxy);
     const end = now() + this.nodes.timeoutMs;
     for (;;) {
-      const { proxies } = await call<Explained>(this.nodes, request, { signal });
+      const { proxies } = await call<Explained>(this.nodes, request, { signal, outlastsToken: true });
       if (!proxies.some(({ cause }) => cause === "settling" || cause === "changed") || now() >= end)
         return failureOf(proxies);
       await pause(SETTLING_PAUSE_MS, signal);

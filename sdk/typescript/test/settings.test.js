@@ -42,4 +42,5 @@ test("credentials cross a network in clear only after http://", async () => {
     ["localhost:7403", "secret", "http:"],
   ])
     assert.equal(addresses(url, token)[0].target.protocol, protocol, url);
+  assert.equal(addresses("node1:7403", "", undefined, true)[0].target.protocol, "https:", "with a source of tokens");
 });
