@@ -58,11 +58,15 @@ class Cluster:
         url = f"{self.leader_first()[0]}/v1/channels/{path}"
         return self._http.request(method, url, **request).raise_for_status().json()
 
+    def users(self, path: str, **body: Any) -> Any:
+        """Posts to a route for users."""
+        url = f"{self.leader_first()[0]}/v1/users{path}"
+        return self._http.post(url, json=body).raise_for_status().json()
+
     def user(self, **rights: list[str]) -> Client:
         """A client of a new user."""
-        url = f"{self.leader_first()[0]}/v1/users"
-        made = self._http.post(url, json={"name": uuid.uuid4().hex, **rights}).raise_for_status()
-        return Client(self.leader_first(), made.json()["token"], ca=self.access["ca"])
+        made = self.users("", name=uuid.uuid4().hex, **rights)
+        return Client(self.leader_first(), made["token"], ca=self.access["ca"])
 
     def quota(self, name: str, **limits: int) -> None:
         """Limits the channels whose names begin with this one and a dot."""

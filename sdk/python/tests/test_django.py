@@ -488,6 +488,18 @@ def test_a_commit_waits_only_once_for_a_cluster_that_hangs(
             assert any("bulk" in path for path in paths)
 
 
+def test_the_token_may_come_from_a_file_or_a_function(
+    nodes: None, cluster: Cluster, tmp_path: Path
+) -> None:
+    file = tmp_path / "token"
+    file.write_text(cluster.access["token"])
+    for source in [{"TOKEN": None, "TOKEN_FILE": file}, {"TOKEN": file.read_text}]:
+        with options(**source):
+            assert backend.get_result(echo.enqueue().id).status == "READY"
+    with options(TOKEN_FILE=file), pytest.raises(ImproperlyConfigured, match="either"):
+        echo.enqueue()
+
+
 def test_a_transaction_needs_the_outbox_unless_the_project_has_chosen(nodes: None) -> None:
     with options(OUTBOX=None):
         assert backend.get_result(echo.enqueue().id).status == "READY"

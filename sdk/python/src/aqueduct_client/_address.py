@@ -2,7 +2,6 @@
 
 import base64
 import ipaddress
-import re
 import urllib.request
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 
@@ -12,9 +11,9 @@ from ._names import HostName
 class Address:
     """One of a client's URLs. `url` has no credentials, so it may be shown."""
 
-    def __init__(self, url: str, token: str | None, has_ca: bool, http_proxy: str | None) -> None:
+    def __init__(self, url: str, has_token: bool, has_ca: bool, http_proxy: str | None) -> None:
         parts = _split(url, "https" if has_ca else "http")
-        if parts and (_basic(parts) or _bearer(token)) and not _is_loopback(parts.hostname or ""):
+        if parts and (_basic(parts) or has_token) and not _is_loopback(parts.hostname or ""):
             parts = _split(url, "https")  # credentials travel in clear only after `http://`
         if parts is None:
             # The text is not shown, because any part of it may be a password.
@@ -27,23 +26,23 @@ class Address:
         self._prefix = quote(parts.path.rstrip("/").removesuffix("/v1"), "/%:")
         self.url = f"{parts.scheme}://{authority}{self._prefix}"
 
-        credentials = _basic(parts) or _bearer(token)
+        self._basic = _basic(parts)
         self._headers = f"Host: {authority}\r\nUser-Agent: aqueduct-client\r\n"
-        self._headers += _header("Authorization", credentials)
 
         self.connect_to = (self.host, self.port)
         self.tunnel: bytes | None = None
         """The request that makes a proxy open a tunnel to the node."""
         # Without TLS a proxy reads the credentials, so only one that the program names gets them.
-        if http_proxy is None and (self.is_tls or not credentials):
+        if http_proxy is None and (self.is_tls or not (self._basic or has_token)):
             http_proxy = _proxy_of_environment(parts.scheme, self.host, authority)
         if http_proxy:
             self._use_proxy(http_proxy, f"{host}:{self.port}")
         self.name = HostName(self.connect_to[0])
 
-    def head(self, method: str, path: str, headers: str, length: int) -> bytes:
+    def head(self, method: str, path: str, token: str, headers: str, length: int) -> bytes:
         """The head of a request. Each of the `headers` ends with CRLF."""
         first = f"{method} {self._prefix}{path} HTTP/1.1\r\n"
+        headers += _header("Authorization", self._basic or (token and f"Bearer {token}"))
         return f"{first}{self._headers}{headers}Content-Length: {length}\r\n\r\n".encode()
 
     def _use_proxy(self, url: str, target: str) -> None:
@@ -81,15 +80,6 @@ def _basic(parts: SplitResult) -> str | None:
         return None
     pair = f"{unquote(parts.username or '')}:{unquote(parts.password or '')}"
     return f"Basic {base64.b64encode(pair.encode()).decode()}"
-
-
-def _bearer(token: str | None) -> str | None:
-    if token is not None and not isinstance(token, str):
-        raise TypeError(f"the token must be text, not {type(token).__name__}")
-    token = (token or "").removeprefix("\ufeff").strip()
-    if not re.fullmatch("[ -~]*", token):
-        raise ValueError("the token has a line break, or a character that is not ASCII")
-    return f"Bearer {token}" if token else None
 
 
 def _is_loopback(host: str) -> bool:

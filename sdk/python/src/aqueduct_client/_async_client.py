@@ -28,6 +28,7 @@ from ._session import Session, proxy_route, route, schedule_route
 from ._signals import on_signal
 from ._stream import Stream
 from ._subjects import Cancellation
+from ._token import Token
 from ._transactions import Ack, Addressed, transact
 from ._worker import Worker, WorkOptions
 
@@ -39,6 +40,9 @@ class AsyncClient:
     of a private certificate authority. A request is repeated across the nodes for `timeout`
     seconds, which must stay below the `dedup_window` of the channels. `http_proxy` is the URL of
     a forward proxy, or "" for none. `json_default` converts data that is not JSON.
+
+    `token` is a user's token, or a function that returns the current one. `token_file` is a file
+    that has it. Either source is read in a thread, at most once a second and after a refusal.
     """
 
     _worker_class = Worker
@@ -46,14 +50,15 @@ class AsyncClient:
     def __init__(
         self,
         urls: str | Sequence[str],
-        token: str | None = None,
+        token: Token | None = None,
         *,
+        token_file: str | os.PathLike[str] | None = None,
         ca: str | os.PathLike[str] | None = None,
         timeout: float | timedelta | None = TIMEOUT,
         http_proxy: str | None = None,
         json_default: Default | None = None,
     ) -> None:
-        self._nodes = Nodes(urls, token, ca, timeout, http_proxy)
+        self._nodes = Nodes(urls, token, ca, timeout, http_proxy, token_file)
         self._json_default = json_default
         # A connection belongs to one event loop, and a test suite has a loop for each test.
         self._publishers: dict[asyncio.AbstractEventLoop, Publisher] = {}

@@ -29,6 +29,7 @@ from ._signals import on_signal
 from ._stream import Stream
 from ._subjects import Cancellation
 from ._threads import LoopThread
+from ._token import Token
 from ._transactions import Ack, Addressed, transact
 from ._worker import Worker, WorkOptions
 
@@ -41,14 +42,15 @@ class Client:
     def __init__(
         self,
         urls: str | Sequence[str],
-        token: str | None = None,
+        token: Token | None = None,
         *,
+        token_file: str | os.PathLike[str] | None = None,
         ca: str | os.PathLike[str] | None = None,
         timeout: float | timedelta | None = TIMEOUT,
         http_proxy: str | None = None,
         json_default: Default | None = None,
     ) -> None:
-        self._nodes = Nodes(urls, token, ca, timeout, http_proxy)
+        self._nodes = Nodes(urls, token, ca, timeout, http_proxy, token_file)
         self._json_default = json_default
         # By process id, because a fork must not use its parent's connections, locks or threads.
         self._processes: dict[int, tuple[Publisher, LoopThread]] = {}

@@ -16,6 +16,7 @@ from typing import Any
 from ._address import Address
 from ._causes import quota_of
 from ._errors import AqueductError, OutcomeUnknown, VersionConflict, seconds
+from ._token import Token, fixed_token, source_of
 from ._trust import Trust
 
 log = logging.getLogger("aqueduct_client")
@@ -36,6 +37,7 @@ class Cause(enum.Enum):
     """Why an attempt has failed."""
 
     REFUSED = "a repeat would be refused too"
+    OLD_TOKEN = "the token's source may soon give a valid one"
     FULL = "there is no room now"
     UNAVAILABLE = "another node may answer"
     UNTRUSTED = "the node's certificate is not trusted"
@@ -92,17 +94,21 @@ class Nodes:
     def __init__(
         self,
         urls: str | Sequence[str],
-        token: str | None,
+        token: Token | None,
         ca: str | os.PathLike[str] | None,
         timeout: float | timedelta | None,
         http_proxy: str | None,
+        token_file: str | os.PathLike[str] | None = None,
     ) -> None:
         listed = urls.split(",") if isinstance(urls, str) else urls or ()
         listed = [url.strip() for url in listed if url and url.strip()]
         if not listed:
             raise ValueError("give the URL of at least one node, such as http://127.0.0.1:7403")
         self.trust = Trust(ca)
-        self.addresses = [Address(url, token, ca is not None, http_proxy) for url in listed]
+        self.token_source = source_of(token, token_file, self.warn)
+        self.fixed_token = "" if self.token_source else fixed_token(token)
+        has_token = bool(self.token_source or self.fixed_token)
+        self.addresses = [Address(url, has_token, ca is not None, http_proxy) for url in listed]
         self.timeout = TIMEOUT if timeout is None else seconds(timeout)
         self.current = 0
         """The node that gets requests, until it fails."""
@@ -141,7 +147,12 @@ class Nodes:
         if error.code in ("bad_answer", "untrusted") and self.has_answered:
             return True
         is_away = isinstance(error, OutcomeUnknown) and (error.status or 500) >= 400
-        return is_away or error.status == 429
+        return is_away or error.status == 429 or self.awaits_token(error)
+
+    def awaits_token(self, error: AqueductError) -> bool:
+        """Whether a token is refused whose source has worked before, and so may renew it."""
+        source = self.token_source
+        return error.status == 401 and source is not None and source.was_accepted
 
     def warn(self, warning: Mapping[str, str]) -> None:
         """Logs a warning, unless it was logged within the last minute."""

@@ -16,6 +16,7 @@ from ._errors import AqueductError, Closed
 from ._http import NotHttp, Response
 from ._nodes import ATTEMPT_TIMEOUT, WRONG_PORT, Cause, Failure, Nodes, Retries, failure_of
 from ._runtime import Runtime
+from ._token import NoToken
 
 T = TypeVar("T")
 
@@ -82,7 +83,7 @@ def _ending(error: BaseException) -> _rules.RequestEnding:
         return "unwanted"
     if not isinstance(error, Failure):
         return "caller_deadline"
-    if error.cause is Cause.REFUSED:
+    if error.cause in (Cause.REFUSED, Cause.OLD_TOKEN):
         return "refused"
     return "full" if error.cause is Cause.FULL else "unavailable"
 
@@ -123,13 +124,16 @@ class Request:
 
 
 class Session:
-    """The requests of one process's threads, or of one event loop."""
+    """The requests of one process's threads, or of one event loop.
 
-    def __init__(self, nodes: Nodes, runtime: Runtime, *, outlasts_client: bool = False) -> None:
+    Those of a worker go on when the client is closed, and while its token awaits renewal.
+    """
+
+    def __init__(self, nodes: Nodes, runtime: Runtime, *, is_workers: bool = False) -> None:
         self.nodes = nodes
         self.runtime = runtime
         self.pool = Pool(nodes, runtime)
-        self._outlasts_client = outlasts_client
+        self._is_workers = is_workers
 
     async def call(self, request: Request) -> Any:
         """Returns the JSON answer, or the node and the `Exchange` of a stream."""
@@ -189,7 +193,7 @@ class Session:
         self, is_unwanted: Callable[[], bool] | None = None, response: Response | None = None
     ) -> None:
         """Raises if a call should not go on."""
-        if self.nodes.is_closed and not self._outlasts_client:
+        if self.nodes.is_closed and not self._is_workers:
             raise Closed
         if is_unwanted and is_unwanted() and not (response and response.has_begun):
             raise Unwanted
@@ -237,7 +241,7 @@ class Session:
 
     async def _ask(self, node: int, request: Request, deadline: float, header: str) -> Any:
         try:
-            answer = await self._exchange(node, request, deadline, header)
+            answer = await self._exchange_with_token(node, request, deadline, header)
         except BaseException as error:
             if _rules.leaves_node(_ending(error)):
                 self.nodes.leave(node)
@@ -248,7 +252,38 @@ class Session:
             request.pin.instance = answer.get("instance", request.pin.instance)
         return answer
 
-    async def _exchange(self, node: int, request: Request, deadline: float, header: str) -> Any:
+    async def _exchange_with_token(
+        self, node: int, request: Request, deadline: float, header: str
+    ) -> Any:
+        """Sends the request once more if its token is refused, and the source has another."""
+        source = self.nodes.token_source
+        if source is None:
+            return await self._exchange(node, request, deadline, header, self.nodes.fixed_token)
+        check = partial(self.check, request.is_unwanted)
+        try:
+            token = await source.current(self.runtime, deadline, check)
+        except NoToken as problem:
+            raise Failure(Cause.REFUSED, AqueductError("no_token", str(problem))) from None
+        may_repeat = True
+        while True:
+            try:
+                answer = await self._exchange(node, request, deadline, header, token)
+            except Failure as failure:
+                if failure.error.status == 401 and may_repeat:
+                    may_repeat = False
+                    refused = token
+                    token = await source.after_refusal(refused, self.runtime, deadline, check)
+                    if token != refused:
+                        continue
+                if self._is_workers and self.nodes.awaits_token(failure.error):
+                    failure.cause = Cause.OLD_TOKEN
+                raise
+            source.was_accepted = True
+            return answer
+
+    async def _exchange(
+        self, node: int, request: Request, deadline: float, header: str, token: str
+    ) -> Any:
         self.check(request.is_unwanted)
         address = self.nodes.addresses[node]
         silence_max = self.nodes.silence_max(request.attempt_timeout)
@@ -261,7 +296,7 @@ class Session:
             raise self._unreachable(address.url, error, silence_max, was_sent=False) from None
 
         head = address.head(
-            request.method, request.path, request.headers + header, len(request.body)
+            request.method, request.path, token, request.headers + header, len(request.body)
         )
         step = STOP_CHECK if request.is_unwanted else CLOSE_CHECK
         try:

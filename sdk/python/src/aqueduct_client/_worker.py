@@ -152,7 +152,7 @@ class Worker:
         self._json_default = json_default
         self._loop = loop
         self._context = contextvars.copy_context()
-        self._session = Session(nodes, Blocking(), outlasts_client=True)
+        self._session = Session(nodes, Blocking(), is_workers=True)
         self._sources: list[Source] = []
         # The source whose acks wait for its next pull, which is the worker's next request.
         self._keeping: Source | None = None

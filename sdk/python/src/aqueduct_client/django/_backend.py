@@ -76,7 +76,11 @@ class AqueductBackend(BaseTaskBackend):
         options = self._options
         urls = options["URLS"] if isinstance(options["URLS"], str) else tuple(options["URLS"])
         return options["CLIENT"] or _shared_client(
-            urls, options["TOKEN"], ca=options["CA"], timeout=options["TIMEOUT"]
+            urls,
+            options["TOKEN"],
+            token_file=options["TOKEN_FILE"],
+            ca=options["CA"],
+            timeout=options["TIMEOUT"],
         )
 
     def validate_task(self, task: base.Task[..., Any]) -> None:

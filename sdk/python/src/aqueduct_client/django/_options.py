@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
@@ -16,9 +16,10 @@ PROXY = "workers"
 # A channel's name has at most 128 bytes, and `.dead` ends those of dead letters.
 CHANNEL = re.compile(r"\w[\w.-]{0,127}(?<!\.dead)", re.ASCII)
 # The default of each option, its types, and their description.
-OPTIONS: dict[str, tuple[Any, tuple[type, ...], str]] = {
+OPTIONS: dict[str, tuple[Any, tuple[Any, ...], str]] = {
     "URLS": ("http://127.0.0.1:7403", (str, list, tuple), "the nodes' URLs"),
-    "TOKEN": (None, (str, type(None)), "text"),
+    "TOKEN": (None, (str, Callable, type(None)), "text or a function"),
+    "TOKEN_FILE": (None, (str, os.PathLike, type(None)), "a file's path"),
     "CA": (None, (str, os.PathLike, type(None)), "a file's path"),
     "TIMEOUT": (20, (int, float), "a number of seconds"),
     "CLIENT": (None, (Client, type(None)), "a Client"),
@@ -50,6 +51,8 @@ class Options:
         self.results = f"{self['PREFIX']}._results" if self["KEEP_RESULTS"] else None
         if self["OUTBOX"] and self["ENQUEUE_ON_COMMIT"] is False:
             raise self._error("OUTBOX sends a task after the commit, so remove ENQUEUE_ON_COMMIT")
+        if self["TOKEN"] and self["TOKEN_FILE"]:
+            raise self._error("give either TOKEN or TOKEN_FILE")
         self.outbox = self._database_of_outbox()
         for queue in queues:
             self.channel(queue)
