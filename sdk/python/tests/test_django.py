@@ -495,7 +495,8 @@ def test_the_token_may_come_from_a_file_or_a_function(
     file.write_text(cluster.access["token"])
     for source in [{"TOKEN": None, "TOKEN_FILE": file}, {"TOKEN": file.read_text}]:
         with options(**source):
-            assert backend.get_result(echo.enqueue().id).status == "READY"
+            echo.enqueue()
+    assert waiting() == 2
     with options(TOKEN_FILE=file), pytest.raises(ImproperlyConfigured, match="either"):
         echo.enqueue()
 
