@@ -91,7 +91,7 @@ pub async fn run(common: &Common, flags: &BenchLatency) -> Result<Figures, Failu
 /// A connection that publishes.
 enum Lane {
     Native(Arc<Publisher>),
-    Http(http::Supplier),
+    Http(Box<http::Supplier>),
 }
 
 impl Lane {
@@ -114,7 +114,7 @@ async fn lanes(
     let mut lanes = Vec::new();
     for _ in 0..connections.max(endpoint.map_or(1, |_| HTTP_CONNECTIONS_MIN)) {
         lanes.push(match endpoint {
-            Some(endpoint) => Lane::Http(http::Supplier::connect(endpoint, channel).await?),
+            Some(endpoint) => Lane::Http(http::Supplier::connect(endpoint, channel).await?.into()),
             None => Lane::Native(open(&bench.client().await?, channel, window).await?.into()),
         });
     }
