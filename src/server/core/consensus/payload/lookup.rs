@@ -150,9 +150,8 @@ impl Payloads {
 
     /// Saves the evicted events that will be read again, and ends their eviction. Blocks.
     pub fn save_evicted(&self, evicted: Evicted, channels: &ChannelsToSave) {
-        let in_pages =
-            Vec::from_iter(channels.pages.iter().filter_map(|page| self.save_page(*page)));
-        let in_pages = Keys::union(&in_pages);
+        channels.pages.iter().for_each(|page| self.save_page(*page));
+        let in_pages = self.spill.keys_in_pages(evicted.first().map_or(0, |(index, _)| *index));
         let covered = self.store.current().map(|current| current.last.index);
         let events_of = |channels| {
             let unsaved = evicted.iter().filter(|(index, _)| Some(*index) > covered);
@@ -173,16 +172,14 @@ impl Payloads {
         self.cache.finish_eviction(&evicted);
     }
 
-    /// Gives a page its files, and returns the keys of its events. If that fails, the snapshot tries again.
-    fn save_page(&self, (page, bytes): (PayloadKey, u64)) -> Option<Keys> {
+    /// Gives a page its files. If that fails, its events are spilled, and the snapshot tries again.
+    fn save_page(&self, (page, bytes): (PayloadKey, u64)) {
         // Reading the log would take so long that further entries left the cache unsaved.
         let read = |keys: &[PayloadKey]| self.read_outside_log(keys).0;
-        let keys = page_keys(&read(&[page]).pop()??)?;
-        let written = self.spill.put_page(page, (&keys, bytes), &read);
-        written
-            .inspect_err(|error| debug!(%error, "cannot write a page file"))
-            .ok()?
-            .then_some(keys)
+        let Some(keys) = read(&[page]).pop().flatten().as_ref().and_then(page_keys) else { return };
+        if let Err(error) = self.spill.put_page(page, (&keys, bytes), &read) {
+            debug!(%error, "cannot write a page file");
+        }
     }
 
     /// Reads from the cache and the log only, to repair events that are corrupt in the event store.

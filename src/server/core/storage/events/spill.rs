@@ -83,6 +83,13 @@ impl SpillSegments {
         Ok(written.map(|written| self.pages.lock().push(written)).is_some())
     }
 
+    /// The keys of the events and records in the files of the pages that were sealed from entry `index` on.
+    pub(crate) fn keys_in_pages(&self, index: u64) -> Keys {
+        let pages = self.pages.lock().clone();
+        let later = pages.iter().filter(|page| page.id.index >= index);
+        Keys::union(later.flat_map(WrittenPage::segments).map(|segment| &segment.keys))
+    }
+
     /// The files that [`SpillSegments::put_page`] has written for a page.
     pub(super) fn page(&self, page: PayloadKey) -> Option<WrittenPage> {
         let _writing = self.writing_page.lock();
