@@ -72,6 +72,10 @@ pub(super) async fn fetch(settings: &IssuerSettings) -> Result<Published, String
     let authorization = bearer.map(|token| format!("Bearer {token}"));
     let request = Request { url: &keys_url, ca_file, authorization, form: None };
     let KeySet { keys } = request.json().await?;
+    // Taken for a withdrawal, such a mishap of the issuer would end all tokens.
+    if keys.count() == 0 {
+        return Err(format!("{keys_url}: it has no key for RS256 or ES256"));
+    }
     Ok(Published { fetched_s, keys, endpoints })
 }
 

@@ -99,6 +99,7 @@ async fn a_wrong_answer_fails_the_fetch_with_its_cause_and_the_old_keys_stay() {
         (KEYS, text(&" ".repeat(ANSWER_BYTES_MAX + 1)), "larger than"),
         (KEYS, text(""), "not the expected JSON"),
         (KEYS, text("{}"), "missing field `keys`"),
+        (KEYS, json!({"keys": []}).into(), "no key for RS256 or ES256"),
         (KEYS, json!({"keys": vec![0; KEYS_MAX + 1]}).into(), "more than 256 keys"),
     ] {
         mock.reply(DISCOVERY, mock.discovery());
