@@ -107,9 +107,12 @@ fn read_token(path: &Path) -> Result<String, Failure> {
     let token = token::read(path)?;
     let fault = match token.lines().count() {
         0 => "is empty",
-        // The bridge stores its token, so a JWT, which expires, is of no use.
         1 if token.len() > crate::types::limits::TOKEN_BYTES_MAX => {
-            "is too long for a bridge's token"
+            let message = format!("{} is too long for a bridge's token", path.display());
+            return Err(Failure::usage(message).hint(
+                "a bridge stores its token, and so takes no JWT: give it the token of a member \
+                 cluster or of a user",
+            ));
         }
         1 => return Ok(token),
         _ => "has more than one line",
