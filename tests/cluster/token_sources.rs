@@ -210,6 +210,13 @@ async fn running_commands_follow_their_token_file_and_their_token_command() {
     for (number, body) in ["first", "second", "third"].into_iter().enumerate() {
         if number > 0 {
             rotate(&cluster).await;
+            // The node closes the old connection a moment later.
+            soon(async {
+                while runs() <= number {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+            })
+            .await;
         }
         input.write_all(format!("{body}\n").as_bytes()).await.unwrap();
         assert_eq!(soon(received.next_line()).await.unwrap().as_deref(), Some(body));
