@@ -268,3 +268,26 @@ def test_a_source_counts_as_a_token_and_excludes_another() -> None:
         Client("127.0.0.1:1", "secret", token_file="token")
     with pytest.raises(TypeError, match="async"):
         AsyncClient("127.0.0.1:1", asyncio.sleep)
+
+
+@pytest.mark.parametrize("concurrency", [1, 2])
+def test_an_exclusive_proxy_keeps_its_holder(
+    cluster: Cluster, client: Client, channel: str, user: User, concurrency: int
+) -> None:
+    """With room for a second job, a pull is waiting when the token ends."""
+    client.ensure_proxy(channel, "one", qos={"exclusive_consumer": True, "ack_wait": "3s"})
+    client.publish(channel, "long")
+    got = []
+
+    def handle(job: Delivery) -> None:
+        got.append((job.data, job.delivery, job.fencing))
+        if len(got) == 1:
+            user.expire()
+            user.renew()
+            for _ in range(2):
+                await_renewal(cluster, f"{channel}/proxies/one")
+            client.publish(channel, "next")
+
+    worker = user.client(token_file=user.file)
+    worker.work(channel, "one", handle, concurrency=concurrency, until_empty=True)
+    assert got == [("long", 1, got[0][2]), ("next", 1, got[0][2])]

@@ -19,10 +19,12 @@ use super::{known_monitors, local};
 use crate::adapters::http::{
     self as api, AllowedOrigins, Api, Authenticator, Routes, WithoutToken,
 };
-use crate::core::access::{Client, InternalTokens, Principal, SignIn, unknown_user};
+use crate::core::access::{
+    Client, InternalToken, InternalTokens, Principal, SignIn, takes_jwts, unknown_user,
+};
 use crate::core::machine::KeyRecord;
 use crate::support::metrics::Sample;
-use crate::types::{Rejection, TokenDigest};
+use crate::types::{Name, Rejection, TokenDigest};
 use crate::wire::{ClientOrigin, Hello, Service};
 
 /// How long a request that lacks a right waits for entries that are not applied yet.
@@ -200,6 +202,11 @@ impl Authenticator for Tokens {
             let monitor = known_monitors::find_user(dir, &sign_in.internal).await?;
             Ok((monitor, sign_in))
         })
+    }
+
+    fn lasting_token(&self, user: &Name) -> Option<Arc<InternalToken>> {
+        let services = self.services.as_ref().filter(|it| it.node.replica.read(takes_jwts))?;
+        services.access.internal_tokens.issue_without_identity(user).ok()
     }
 
     fn access_key(&self, id: &str) -> Option<Arc<KeyRecord>> {

@@ -74,6 +74,19 @@ async fn every_port_takes_a_jwt_for_its_user_refuses_bad_ones_with_the_cause_and
 }
 
 #[tokio::test]
+async fn people_who_have_published_over_http_do_not_use_up_their_users_connections() {
+    let (site, issuer) = Site::with_mock(1, "").await;
+    site.run("user set shop --max-connections 6").await;
+    for number in 0..12 {
+        let mut claims = issuer.claims(HOUR);
+        claims["sub"] = json!(format!("employee-{number}"));
+        let http = Http::new(&site.nodes().next().unwrap().http_addr)
+            .token(&issuer.sign(&claims).unwrap());
+        assert_eq!(super::http_publisher(&http).await.as_deref(), Ok("shop"), "person {number}");
+    }
+}
+
+#[tokio::test]
 async fn whoami_connections_and_records_of_changes_name_the_person() {
     let (site, issuer) = Site::with_mock(2, "").await;
     for node in site.nodes() {

@@ -21,6 +21,8 @@ use crate::types::{Code, Rejection, TokenDigest};
 
 /// An account is dropped after this long without a request. Its lanes cost a commit to open again.
 const UNUSED_MAX: Duration = Duration::from_secs(600);
+/// The most accounts of one user's identities that stay without a request or a consumer.
+const IDLE_IDENTITIES_MAX: usize = 256;
 /// Consumers per client. The rest is left for consumers whose detachment is not confirmed yet.
 const CONSUMERS_MAX: usize = CONSUMERS_PER_SESSION_MAX / 2;
 /// The address of an account's clients in logs and listings.
@@ -30,7 +32,7 @@ const ADDRESS: &str = access::Client::IN_PROCESS;
 pub enum AccountToken<'a> {
     Root,
     User(TokenDigest, Cow<'a, str>),
-    /// For the JWTs of one identity. The account keeps it valid.
+    /// For the JWTs of one identity, or for the exclusive proxies of one user. The account keeps it valid.
     Internal(Arc<InternalToken>),
 }
 
@@ -84,6 +86,9 @@ impl Accounts {
         if open.get_mut(&digest).is_some_and(|entry| !entry.follow(Some(principal))) {
             open.remove(&digest);
         }
+        if matches!(token, AccountToken::Internal(_)) && !open.contains_key(&digest) {
+            drop_idle_identities(&mut open, principal);
+        }
         let entry = open.entry(digest).or_insert_with(|| Entry {
             account: Arc::new(Account {
                 options: self.options.clone(),
@@ -117,6 +122,24 @@ impl Accounts {
             digest.is_none_or(|digest| entry.follow(authenticator.principal(&digest).as_ref()))
                 && entry.used.elapsed() < UNUSED_MAX
         });
+    }
+}
+
+/// Drops the accounts of a user's identities that were used longest ago. Each has a connection, and together
+/// they must leave room under the user's limit.
+fn drop_idle_identities(open: &mut BTreeMap<Option<TokenDigest>, Entry>, principal: &Principal) {
+    let Principal::User(user) = principal else { return };
+    let half = user.rights.max_connections.map_or(usize::MAX, |max| max as usize / 2);
+    let is_idle = |entry: &Entry| {
+        matches!(&entry.account.token, AccountToken::Internal(of) if of.signed_in.user == user.name)
+            && Arc::strong_count(&entry.account) == 1
+            && entry.account.clients.lock().iter().all(|client| Arc::strong_count(client) == 1)
+    };
+    let idle = open.iter().filter(|(_, entry)| is_idle(entry));
+    let mut idle = Vec::from_iter(idle.map(|(digest, entry)| (entry.used, *digest)));
+    idle.sort_unstable();
+    for (_, digest) in idle.iter().rev().skip(half.min(IDLE_IDENTITIES_MAX)) {
+        open.remove(digest);
     }
 }
 
@@ -200,6 +223,11 @@ impl Account {
         let mut ended = self.ended.subscribe();
         let reason = ended.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
         reason.unwrap_or_else(unknown_user)
+    }
+
+    /// Whether its token has expired, or was replaced.
+    pub(super) fn has_lost_token(&self) -> bool {
+        self.ended.borrow().as_ref().is_some_and(|why| why.code == Code::Unauthorized)
     }
 
     /// The first open client that has fewer than `consumers_max` consumers.

@@ -197,6 +197,22 @@ impl Caller {
         &self.account
     }
 
+    /// The account in which it holds exclusive proxies. That outlasts the token, because a new holder would end
+    /// the leases of running jobs.
+    pub(super) fn holding_account(&self) -> Arc<Account> {
+        let accounts = &self.api.0.accounts;
+        let lasting = match &self.principal {
+            Principal::User(user)
+                if self.sign_in.is_none() && self.account.name == accounts.name() =>
+            {
+                self.api.options().authenticator.lasting_token(&user.name)
+            }
+            _ => None,
+        };
+        let of_user = |token| accounts.of(&self.principal, AccountToken::Internal(token));
+        lasting.map_or_else(|| self.account.clone(), of_user)
+    }
+
     /// Refuses a caller that does not meet `need`, and logs that with its address. The leader decides
     /// again, but sees only the account's shared connection.
     pub async fn require(&self, need: Need<'_>) -> Result<(), ApiError> {

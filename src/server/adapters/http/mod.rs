@@ -77,13 +77,13 @@ pub use self::error::ApiError;
 pub(crate) use self::long_answer::in_pieces;
 pub use self::peer::Peer;
 pub use self::query::shown_path;
-use crate::core::access::{AccessLog, Connections, Principal, SignIn};
+use crate::core::access::{AccessLog, Connections, InternalToken, Principal, SignIn};
 use crate::core::machine::KeyRecord;
 use crate::core::oidc::Issuers;
 use crate::core::waits::Waits;
 use crate::support::env::OneAtATime;
 use crate::transport::Network;
-use crate::types::{ClusterId, Code, Rejection, TokenDigest};
+use crate::types::{ClusterId, Code, Name, Rejection, TokenDigest};
 
 /// The adapter's name in logs and listings.
 pub const NAME: &str = "http";
@@ -109,6 +109,10 @@ pub trait Authenticator: Send + Sync + 'static {
     /// Verifies a JWT, and finds its user.
     fn sign_in<'a>(&'a self, jwt: &'a str)
     -> BoxFuture<'a, Result<(Principal, SignIn), Rejection>>;
+    /// A token that acts as this user whichever token the user has. `None` while an older leader may not know it.
+    fn lasting_token(&self, _user: &Name) -> Option<Arc<InternalToken>> {
+        None
+    }
     /// An access key, as far as this node has applied the log.
     fn access_key(&self, id: &str) -> Option<Arc<KeyRecord>>;
     /// The origins whose pages need no token where programs need none.

@@ -246,7 +246,7 @@ impl<'a> Settlement<'a> {
         if let Some(fencing) =
             touched.map(|token| token.fencing).max().filter(|fencing| *fencing > 0)
         {
-            let pool = self.caller.account().state::<Pool>();
+            let pool = self.caller.holding_account().state::<Pool>();
             pool.touched(self.channel, self.proxy, fencing, lease.unwrap_or(self.ack_wait));
         }
         if let Some(text) = self.stack_trace {

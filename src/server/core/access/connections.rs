@@ -42,12 +42,14 @@ impl Client {
 
     /// Who it is, if it has presented a JWT.
     pub fn identity(&self) -> Option<&Identity> {
-        self.sign_in.as_ref().map(SignIn::identity)
+        self.sign_in.as_ref().map(SignIn::identity).filter(|identity| !identity.issuer.is_empty())
     }
 
     /// The rejection for a user whose token no longer has a principal.
     pub fn unknown_user(&self) -> Rejection {
-        self.signed_in().map_or_else(unknown_user, |signed_in| missing_user(&signed_in.user))
+        self.identity()
+            .and(self.signed_in())
+            .map_or_else(unknown_user, |signed_in| missing_user(&signed_in.user))
     }
 
     /// Whether it speaks the native protocol over a network. Otherwise it runs inside a node, such as

@@ -141,6 +141,11 @@ impl InternalTokens {
         Ok(new)
     }
 
+    /// This node's token for a user who has presented a token of its own. Its identity is empty.
+    pub fn issue_without_identity(&self, user: &Name) -> Result<Arc<InternalToken>, Rejection> {
+        self.issue(SignedIn { user: user.clone(), identity: Identity::new("", "", "") })
+    }
+
     /// Enters the token of a client whose JWT another node has verified.
     pub fn enter(
         &self,

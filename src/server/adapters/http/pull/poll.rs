@@ -1,5 +1,6 @@
 //! One poll of a durable proxy.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -8,6 +9,7 @@ use tokio::time::{Instant, timeout};
 use super::pool::{Consumer, PollKey, Pool, Turn};
 use super::proxies::{self, KnownProxy};
 use super::waiting::Waiting;
+use crate::adapters::http::accounts::Account;
 use crate::adapters::http::event::ANSWER_BYTES;
 use crate::adapters::http::settle::{Settled, Settlement};
 use crate::adapters::http::{ApiError, Caller, limits};
@@ -83,7 +85,7 @@ impl Poll<'_> {
     /// Gives up the exclusive proxy that the worker holds at this node, in place of a poll.
     pub(super) async fn leave(&self) -> Polled {
         proxies::recent(self.caller, &self.channel, &self.proxy).await?;
-        self.caller.account().state::<Pool>().leave(&self.key(self.worker.clone()));
+        self.caller.holding_account().state::<Pool>().leave(&self.key(self.worker.clone()));
         Ok(None)
     }
 
@@ -222,12 +224,19 @@ impl Poll<'_> {
                 .hint(r#"give each worker a name of its own, as in {"consumer":"worker-1"}"#));
         }
         let key = self.key(self.worker.clone().filter(|_| known.exclusive));
-        self.caller.account().state::<Pool>().begin(key, self.caller.api().0.polls.subscribe())
+        let pool = self.account(known).state::<Pool>();
+        let mut turn = pool.begin(key, self.caller.api().0.polls.subscribe())?;
+        turn.holds_for = known.exclusive.then(|| self.caller.account().clone());
+        Ok(turn)
+    }
+
+    fn account(&self, known: &KnownProxy) -> Arc<Account> {
+        if known.exclusive { self.caller.holding_account() } else { self.caller.account().clone() }
     }
 
     /// Returns `None` if the name no longer belongs to the proxy `known`.
     async fn attach(&self, known: &KnownProxy) -> Result<Option<Consumer>, ApiError> {
-        let place = self.caller.account().consumer_place().await?;
+        let place = self.account(known).consumer_place().await?;
         let options = SubscribeOptions {
             from: Start::EXISTING_ONLY,
             credit_bytes: ANSWER_BYTES,

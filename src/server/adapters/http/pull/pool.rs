@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::adapters::http::accounts::ConsumerPlace;
+use crate::adapters::http::accounts::{Account, ConsumerPlace};
 use crate::adapters::http::{ApiError, limits};
 use crate::client::Puller;
 use crate::types::{Name, Seq};
@@ -67,6 +67,9 @@ pub struct Turn {
     pub consumer: Option<Consumer>,
     /// Fetched events that are not going to be in an answer.
     pub unsent: Vec<Seq>,
+    /// For an exclusive proxy, the account of the poll's token. If that token ends, the consumer stays attached
+    /// for the worker's next one.
+    pub holds_for: Option<Arc<Account>>,
     /// A stopping node waits until this is dropped.
     open: watch::Receiver<()>,
 }
@@ -88,7 +91,7 @@ impl Pool {
         group.polls += 1;
         let consumer = group.unused.pop().map(|(consumer, _)| consumer);
         state.unused -= usize::from(consumer.is_some());
-        Ok(Turn { pool: self.clone(), key, consumer, unsent: Vec::new(), open })
+        Ok(Turn { pool: self.clone(), key, consumer, unsent: Vec::new(), holds_for: None, open })
     }
 
     /// Keeps the holder of an exclusive proxy attached for leases that were renewed.
@@ -151,6 +154,10 @@ impl Turn {
     /// Ends a poll whose events go into its answer. `hold` has their fencing token and the length of their
     /// leases, if the proxy is exclusive.
     pub fn finish(mut self, hold: Option<(u64, Duration)>) {
+        self.keep_consumer(hold);
+    }
+
+    fn keep_consumer(&mut self, hold: Option<(u64, Duration)>) {
         let (mut guard, now) = (self.pool.0.lock(), Instant::now());
         let state = &mut *guard;
         let Some((group, consumer)) = state.groups.get_mut(&self.key).zip(self.consumer.take())
@@ -172,6 +179,9 @@ impl Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
+        if self.unsent.is_empty() && self.holds_for.as_ref().is_some_and(|it| it.has_lost_token()) {
+            self.keep_consumer(None);
+        }
         if let Some(Consumer { puller, place }) = self.consumer.take() {
             let unsent = std::mem::take(&mut self.unsent);
             let open = self.open.clone();
