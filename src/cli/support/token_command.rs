@@ -24,6 +24,11 @@ const EXIT_CHECK: Duration = Duration::from_millis(2);
 /// Runs the command now, and returns a source that runs it again when its output is old. Blocks, so
 /// that a slow first run counts against no `--timeout`.
 pub fn source(command: &str) -> Result<TokenSource, Failure> {
+    // The shell would print it.
+    if command.starts_with("aqu_") || command.starts_with("eyJ") {
+        return Err(Failure::usage("the token command is itself a token")
+            .hint("give the command that prints it, in single quotes and without $(...)"));
+    }
     let first = run(command, TokenSource::FETCH_MAX).map_err(|fault| {
         Failure::usage(fault)
             .hint("run the command of --token-command by itself: it must print only a token")
@@ -101,6 +106,14 @@ fn token_of(child: &mut Child, limit: Duration) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_in_place_of_the_command_is_not_run() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("ran");
+        assert!(source(&format!("eyJhbGciOi.e30.c2ln; echo x | tee {}", file.display())).is_err());
+        assert!(!file.exists());
+    }
 
     #[test]
     fn an_error_names_its_cause_and_not_the_token() {

@@ -53,7 +53,8 @@ pub(super) fn missing_user(name: &Name) -> Rejection {
     let message = format!("the rule for this JWT names user '{name}', which does not exist");
     Rejection::new(Code::Unauthorized, message).hint(concat!(
         "an operator corrects the rule in the nodes' oidc_file, or runs ",
-        advice!(user_add)
+        advice!(user_add),
+        " with that name, its rights and --no-token"
     ))
 }
 

@@ -150,7 +150,8 @@ impl Issuers {
         let Some(issuer) = self.list().into_iter().find(|issuer| issuer.settings.url == url) else {
             return Err(unauthorized(
                 format!("this node does not trust the JWT's issuer {}", quoted(url)),
-                "the `url` of an issuer in the node's oidc_file must equal that exactly",
+                "the `url` of an issuer in the node's oidc_file must equal that exactly, also in \
+                 a slash at its end",
             ));
         };
         self.verify_at(issuer, &jwt).await

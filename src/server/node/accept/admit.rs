@@ -106,7 +106,9 @@ fn check_token(hello: &mut Hello, config: &ListenerConfig) -> Result<(), Rejecti
         let message = format!(
             "the token has {bytes} bytes, and only a client's JWT may have more than {max}"
         );
-        return Err(Rejection::new(Code::BadRequest, message).hint(hint));
+        let of_jwt = "give a JWT by itself, without `Bearer` before it or quotes around it";
+        let hint = if is_for_clients { of_jwt } else { hint };
+        return Err(Rejection::new(Code::Unauthorized, message).hint(hint));
     }
     if is_for_clients {
         let digest = jwt.or_else(|| TokenDigest::of_any(&hello.token));
