@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aqueduct::client::{
     AdminClient, AdminError, AdminOptions, Client, ConnectionEvent, Job, LaneChoice, Options,
