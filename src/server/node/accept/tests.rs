@@ -98,7 +98,7 @@ async fn hellos_are_checked() {
         ("same cluster", hello(|h| h.cluster = Some(OURS)), Ok(())),
         ("no token", hello(|h| h.token.clear()), Err(Code::Unauthorized)),
         ("wrong token", hello(|h| h.token.push('!')), Err(Code::Unauthorized)),
-        ("long token", hello(|h| h.token = "x".repeat(500)), Err(Code::BadRequest)),
+        ("long token", hello(|h| h.token = "x".repeat(500)), Err(Code::Unauthorized)),
         ("service", hello(|h| h.service = Service::Data), Err(Code::NotAllowed)),
         ("cluster", hello(|h| h.cluster = Some(ClusterId(8))), Err(Code::WrongCluster)),
         (
