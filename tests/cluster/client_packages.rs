@@ -145,9 +145,13 @@ async fn the_go_module_passes_its_linters_and_tests_and_serves_programs_outside_
         go mod init outside
         go mod edit -require aqueduct.invalid/aqueduct@v0.7.0 \
             -replace aqueduct.invalid/aqueduct="$ROOT"/sdk/go
+        # This names each package that it compiles. A first compilation in silence can look like a hang.
+        go build -v aqueduct.invalid/aqueduct net/http/httptest testing 2>&1
         go vet ./...
+        echo "the guide passes go vet"
         cd "$ROOT"/sdk/go
         go vet
+        echo "the module passes go vet"
         go test -count=1 -parallel=8 -v"#;
     let dir = tempfile::tempdir().unwrap();
     let mut tests = Command::new("bash");
