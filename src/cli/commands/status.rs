@@ -71,8 +71,12 @@ fn status_text(answer: &Answer<StatusReport>) -> String {
     let hosts: String = hosts.collect();
     let differences = answer.value.differences.iter();
     let upgrade = answer.value.unfinished_upgrade.iter().map(|it| warning(&it.message, &it.hint));
-    let differences: String =
-        differences.map(|it| warning(&it.message, &it.hint)).chain(upgrade).collect();
+    let settings = answer.value.setting_warnings.iter().map(|it| warning(&it.message, &it.hint));
+    let differences: String = differences
+        .map(|it| warning(&it.message, &it.hint))
+        .chain(settings)
+        .chain(upgrade)
+        .collect();
     let held = if answer.value.held { hold() } else { String::new() };
     let disks = largest_channel(status).unwrap_or_default();
     let near = answer.value.limit_warnings.iter().map(|it| warning(&it.message, &it.hint));

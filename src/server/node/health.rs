@@ -26,6 +26,7 @@ use super::ports::Ports;
 use super::router::Services;
 use super::{comparison, memory, process};
 use crate::core::consensus::{Cause, Replica};
+use crate::core::oidc::Issuers;
 use crate::operations::admin::LocalNode;
 use crate::operations::handover;
 use crate::support::env::{OneAtATime, Runtime, TokioRuntime, Watch, WatchSender, watch};
@@ -163,6 +164,14 @@ impl LocalNode for Health {
 
     fn compared_settings(&self) -> BTreeMap<String, String> {
         self.0.ports.credentials.settings().compared()
+    }
+
+    fn has_reload_failed(&self) -> bool {
+        self.0.ports.credentials.reload_failed()
+    }
+
+    fn issuers(&self) -> Issuers {
+        self.0.ports.credentials.issuers().clone()
     }
 
     fn http_port(&self) -> Option<(&'static str, SocketAddr)> {

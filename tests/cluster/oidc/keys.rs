@@ -42,6 +42,27 @@ async fn tokens_work_through_failovers_and_restarts_while_the_issuer_is_down_or_
 }
 
 #[tokio::test]
+async fn status_names_a_missing_user_a_wrong_issuer_and_a_failed_reload() {
+    let (site, issuer) = Site::with_mock(1, "").await;
+    let good = issuer.settings("shop");
+    let url = issuer.claims(HOUR)["iss"].as_str().unwrap().to_owned();
+    for (file, cause) in [
+        (issuer.settings("nobody"), "do not exist, such as 'nobody'"),
+        (good.replace(&url, &format!("{url}/")), "`url` must equal exactly"),
+        (good.replace("audiences", "audience"), "could not reload"),
+    ] {
+        std::fs::write(&site.oidc_file, file).unwrap();
+        let names_it =
+            |status: &serde_json::Value| status["setting_warnings"].to_string().contains(cause);
+        site.cluster.until(cause, names_it).await;
+    }
+    std::fs::write(&site.oidc_file, good).unwrap();
+    site.cluster
+        .until("no warning", |status| status["setting_warnings"] == serde_json::json!([]))
+        .await;
+}
+
+#[tokio::test]
 async fn a_new_key_and_a_reloaded_rule_take_effect_and_close_the_old_connections() {
     let (site, issuer) = Site::with_mock(2, "").await;
     let old = lasting_token(&issuer);

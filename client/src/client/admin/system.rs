@@ -44,6 +44,7 @@ impl<N: Net> AdminClient<N> {
             stretched_timing: nodes.stretched_timing,
             cluster_name: nodes.cluster_name,
             differences: nodes.differences,
+            setting_warnings: nodes.setting_warnings,
             unfinished_upgrade: nodes.unfinished_upgrade,
             bridge_details,
             host_warnings,

@@ -21,6 +21,25 @@ pub struct NodeDifference {
     pub hint: String,
 }
 
+/// A file of a node that does not have the effect that its author intended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct SettingWarning {
+    pub node: NodeId,
+    /// What is wrong.
+    pub message: String,
+    /// What to do.
+    pub hint: String,
+}
+
+impl SettingWarning {
+    /// Creates the warning.
+    pub fn new(node: NodeId, message: String, hint: String) -> SettingWarning {
+        SettingWarning { node, message, hint }
+    }
+}
+
 /// The values that one node gives to another for comparison.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,4 +54,6 @@ pub struct ComparedValues {
     pub hashes: Vec<(u64, u64)>,
     /// Whether a ledger did not add up at the last of them.
     pub ledger_wrong: bool,
+    /// What is wrong with its own settings.
+    pub setting_warnings: Vec<SettingWarning>,
 }

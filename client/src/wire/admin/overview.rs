@@ -334,6 +334,9 @@ pub struct NodeList {
     /// The states and settings that differ between the nodes that answered.
     #[serde(default)]
     pub differences: Vec<NodeDifference>,
+    /// The failed reloads and unusable issuers of the nodes that answered.
+    #[serde(default)]
+    pub setting_warnings: Vec<super::SettingWarning>,
     /// The indexes of keys that those nodes are building.
     #[serde(default)]
     pub key_index_builds: Vec<super::KeyIndexBuild>,
@@ -359,6 +362,7 @@ impl NodeList {
             stretched_timing: Vec::new(),
             cluster_name: None,
             differences: Vec::new(),
+            setting_warnings: Vec::new(),
             key_index_builds: Vec::new(),
             unfinished_upgrade: None,
         }

@@ -66,6 +66,9 @@ pub struct StatusReport {
     /// The tokens and access keys that end within 14 days, or have ended. Empty in a stale answer.
     #[serde(default)]
     pub expiry_warnings: Vec<super::ExpiryWarning>,
+    /// The failed reloads and unusable issuers of the nodes that answered.
+    #[serde(default)]
+    pub setting_warnings: Vec<super::SettingWarning>,
     /// The archives, by URL. Empty in a stale answer.
     #[serde(default)]
     pub archives: Vec<super::ArchiveReport>,

@@ -109,7 +109,6 @@ impl Issuer {
             Err(why) if state.failure.as_ref() == Some(why) => {}
             Err(why) => warn!(issuer, why, "cannot fetch the keys of an issuer"),
             Ok(keys) if state.failure.is_none() && count_before == Some(keys) => {}
-            Ok(0) => warn!(issuer, "an issuer publishes no RSA or P-256 key for signatures"),
             Ok(keys) => info!(issuer, keys, "fetched the keys of an issuer"),
         }
     }

@@ -33,6 +33,7 @@ mod stored;
 mod tests;
 mod token;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -179,6 +180,22 @@ impl Issuers {
             return Err(unauthorized(message, "present the token again"));
         }
         issuer.check_key(&verified.key)
+    }
+
+    /// The names of the issuers whose latest fetch has failed, each with the cause.
+    pub fn failures(&self) -> Vec<(String, String)> {
+        let failure = |issuer: Arc<Issuer>| {
+            let why = issuer.state.borrow().failure.clone()?;
+            Some((issuer.settings.name.clone(), why))
+        };
+        self.list().into_iter().filter_map(failure).collect()
+    }
+
+    /// The users that the rules name.
+    pub fn users(&self) -> BTreeSet<Name> {
+        let issuers = self.list();
+        let rules = issuers.iter().flat_map(|issuer| &issuer.settings.rules);
+        rules.map(|rule| rule.user.clone()).collect()
     }
 
     /// Adds the age of each issuer's keys.

@@ -12,7 +12,7 @@ use crate::types::{Name, User};
 #[serde(try_from = "Written")]
 pub(super) struct Rule {
     when: Table,
-    user: Name,
+    pub user: Name,
 }
 
 #[derive(Deserialize)]

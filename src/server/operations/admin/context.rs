@@ -23,6 +23,7 @@ use crate::core::consensus::{ClientRoute, LEADER_WAIT, Leadership, ProposeError,
 use crate::core::delivery::{self, BestEffort, Cluster, MachinePair};
 use crate::core::intake::SourceId;
 use crate::core::machine::{Calendar, Command, Reply};
+use crate::core::oidc::Issuers;
 use crate::core::session;
 use crate::core::waits::Waits;
 use crate::support::env::{OneAtATime, Runtime, TokioRuntime, Watch};
@@ -52,6 +53,14 @@ pub trait LocalNode: Send + Sync + 'static {
     /// The settings that must be equal on all nodes, by key.
     fn compared_settings(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
+    }
+    /// Whether the latest reload of its files has failed.
+    fn has_reload_failed(&self) -> bool {
+        false
+    }
+    /// The issuers whose JWTs it accepts.
+    fn issuers(&self) -> Issuers {
+        Issuers::none()
     }
 }
 

@@ -5,6 +5,7 @@ mod differences;
 mod expiring;
 mod letters;
 mod near_limits;
+mod settings;
 mod troubled;
 
 use std::cmp::Reverse;
@@ -110,6 +111,7 @@ impl AdminContext {
         values.settings = self.local().compared_settings();
         values.hashes = audits.iter().map(|(index, audit)| (*index, audit.hash)).collect();
         values.ledger_wrong = audits.last().is_some_and(|(_, audit)| !audit.ledger_ok);
+        values.setting_warnings = settings::warnings(self);
         values
     }
 
@@ -162,6 +164,8 @@ impl AdminContext {
         list.key_index_builds = key_index_builds;
         list.cluster_name = self.local().cluster_name();
         list.differences = differences::find(&compared);
+        list.setting_warnings =
+            compared.into_iter().flat_map(|node| node.values.setting_warnings).collect();
         // A node that has applied no tenure yet does not know the cluster's protocol.
         if self.replica().read(|machine| machine.tenure().0 > 0) {
             let members = list.nodes.iter().map(|node| &node.report);

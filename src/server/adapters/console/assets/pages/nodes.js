@@ -109,6 +109,7 @@ function render() {
       ],
     ),
     status.differences?.map((one) => note(one.setting ? "warn" : "bad", errorText(one))),
+    status.setting_warnings?.map((warning) => note("warn", errorText(warning))),
     status.unfinished_upgrade && note("warn", errorText(status.unfinished_upgrade)),
     status.clocks?.warnings.map((warning) => note("warn", errorText(warning))),
     status.stretched_timing?.map(({ node, message }) => note("warn", `Node ${node}: ${message}.`)),
