@@ -132,10 +132,26 @@ def test_the_delays_of_the_proxy_replace_the_backoff(
 
 
 WORKER = """
-import asyncio, os, sys
+import asyncio, os, signal, sys
 from aqueduct_client import AsyncClient, Client
+from aqueduct_client._source import Source
 
 channel, kind, concurrency = sys.argv[1:]
+sources, pulls = set(), []
+
+def counted_pull(source, *arguments, pull=Source.pull):
+    sources.add(source)
+    pulls.append(source)
+    try:
+        pull(source, *arguments)
+    finally:
+        pulls.remove(source)
+
+def report(*_):
+    os.write(1, b"pulling\\n" if pulls or any(map(Source.is_pulling, sources)) else b"idle\\n")
+
+Source.pull = counted_pull
+signal.signal(signal.SIGUSR1, report)
 access = os.environ["NODE_URLS"], os.environ["TOKEN"]
 
 def handle(delivery):
@@ -155,6 +171,12 @@ else:
 """
 
 
+def has_ended_its_pulls(worker: subprocess.Popen[bytes]) -> bool:
+    assert worker.stdout
+    worker.send_signal(signal.SIGUSR1)
+    return worker.stdout.readline() == b"idle\n"
+
+
 @pytest.mark.parametrize("kind", ["blocking", "asyncio"])
 @pytest.mark.parametrize(
     ("events", "concurrency"), [(5, 2), pytest.param(2, 4, marks=pytest.mark.slow)]
@@ -170,6 +192,8 @@ def test_sigterm_finishes_what_has_begun_and_leaves_the_rest(
             assert [worker.stdout.readline() for _ in range(2)] == [b"started\n"] * 2
             worker.send_signal(signal.SIGTERM)
             cluster.until(lambda: cluster.api("GET", f"{channel}/proxies/p")["clients"] == 0)
+            # A stopping worker repeats its last pull, which would take the event and release it.
+            cluster.until(lambda: has_ended_its_pulls(worker))
             client.publish(channel, "late")
             assert (worker.communicate(b"..", SOON)[0], worker.returncode) == (b"", 0)
         finally:
