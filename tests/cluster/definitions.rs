@@ -7,7 +7,7 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 
 use crate::access::records::logged;
-use crate::support::{Cluster, both, secured_cluster};
+use crate::support::{Cluster, both, clusters, secured_cluster};
 
 const GUIDE: &str = include_str!("../../docs/operate/definitions.md");
 const EVERYTHING: &str = include_str!("../../src/cli/commands/definitions/tests/everything.toml");
@@ -227,4 +227,46 @@ async fn the_costliest_files_are_refused_within_a_gigabyte() {
         assert_eq!(output.status.code(), Some(64), "{says}: {}", both(&output));
         assert!(both(&output).contains(says), "{says}: {}", both(&output));
     }
+}
+
+#[tokio::test]
+async fn every_pause_reaches_another_cluster_and_ends_only_if_a_file_says_so() {
+    let [source, target] = clusters([1, 1]).await;
+    let peer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let running = format!(
+        "[bridges.hq]\nto = ['{}']\nexport = ['bridged']\n\
+         [channels.bridged.proxies.p]\n\
+         [channels.new.proxies.p]\n[channels.new.admins.a]\n\
+         [channels.new.schedules.s]\nschedule = '@every 1s'\n\
+         [channels.old.proxies.p]\n\
+         [channels.old.schedules.s]\nschedule = '@every 1s'\n",
+        peer.local_addr().unwrap()
+    );
+    let pauses = async |cluster| {
+        let export = run(cluster, "export", 0).await;
+        ["paused = true", "suspended = true"].map(|line| export.matches(line).count())
+    };
+    write(&source, "all.toml", &running);
+    run(&source, "apply all.toml --paused", 0).await;
+    assert_eq!(pauses(&source).await, [3, 3]);
+    run(&source, "admin suspend new a", 0).await;
+    run(&source, "admin suspend old default --supplier", 0).await;
+    assert_eq!(changes(&source, "apply all.toml --prune").await, json!([]));
+
+    let export = run(&source, "export", 0).await;
+    write(&target, "all.toml", &export);
+    run(&target, "channel create old", 0).await;
+    run(&target, "apply all.toml", 0).await;
+    assert_eq!(run(&target, "export", 0).await, export);
+    assert_eq!(pauses(&target).await, [3, 5]);
+    assert_eq!(changes(&target, "apply all.toml").await, json!([]));
+    for channel in ["new", "old"] {
+        let shown = target.lines(&["cron", "show", channel, "s"]).await.remove(0);
+        assert_eq!((&shown["paused"], &shown["fired"]), (&json!(true), &json!(0)));
+    }
+
+    write(&target, "all.toml", &export.replace("ed = true", "ed = false"));
+    assert_eq!(changes(&target, "apply all.toml").await.as_array().unwrap().len(), 8);
+    assert_eq!(pauses(&target).await, [0, 0]);
+    assert_eq!(changes(&target, "apply all.toml").await, json!([]));
 }

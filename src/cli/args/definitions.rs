@@ -42,6 +42,9 @@ pub struct Apply {
     /// Also remove what the file does not name, as far as the caller manages it.
     #[arg(long)]
     pub prune: bool,
+    /// Suspend the file's proxies, and pause its schedules and bridges, as for a move to this cluster.
+    #[arg(long)]
+    pub paused: bool,
     /// Read and write the files with secrets and URLs relative to this directory; give each cluster
     /// its own [default: the directory of FILE].
     #[arg(long, value_name = "DIR")]

@@ -8,7 +8,7 @@
 //! | from a cluster | `read`, `webhooks`, `unseen` |
 //! | what must change, and whether it can (pure) | `plan`, `delta`, `check`, `trial` |
 //! | as text (pure) | `render`, `diff` |
-//! | the requests, and their order (pure) | `requests`, `first_proxies`, `order` |
+//! | the requests, and their order (pure) | `requests`, `pauses`, `first_proxies`, `order` |
 //! | carrying it out | `forecast`, `execute` |
 
 mod check;
@@ -21,6 +21,7 @@ mod forecast;
 mod model;
 mod order;
 mod parse;
+mod pauses;
 mod plan;
 mod read;
 mod render;
@@ -102,6 +103,9 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
     let mut file = parse::file(&source.text).map_err(located)?;
     source.warn(&file.warnings);
     check::scope(&file, &scope).map_err(located)?;
+    if flags.paused {
+        pauses::pause_all(&mut file.definitions);
+    }
     let directory = flags.base_dir.as_ref().unwrap_or(&source.directory);
     secrets::read_urls(&mut file, directory).map_err(located)?;
 

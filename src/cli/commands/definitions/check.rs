@@ -105,12 +105,12 @@ fn possible(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
             }
             Ok(())
         }
-        (Some(Bridge(old)), Some(Bridge(new)))
+        (Some(Bridge(old, _)), Some(Bridge(new, _)))
             if old.standby_for != new.standby_for && old.standby_for.is_some() =>
         {
             fixed("standby_for")
         }
-        (Some(Bridge(old)), Some(Bridge(new)))
+        (Some(Bridge(old, _)), Some(Bridge(new, _)))
             if old.known_as.is_some() && new.known_as.is_none() =>
         {
             Err(refusal("its known_as cannot be removed", "keep it, or give another name"))
@@ -147,8 +147,8 @@ fn filters(change: &Change) -> Result<(), Rejection> {
             let old = old.as_ref().and_then(Definition::settings);
             check_unless_stored(&new.types, old.and_then(|old| old.types.filter()))
         }
-        (old, Some(Definition::Bridge(new))) => new.legs.iter().try_for_each(|leg| {
-            let legs = if let Some(Definition::Bridge(old)) = old { &old.legs[..] } else { &[] };
+        (old, Some(Definition::Bridge(new, _))) => new.legs.iter().try_for_each(|leg| {
+            let legs = if let Some(Definition::Bridge(old, _)) = old { &old.legs[..] } else { &[] };
             let stored = legs.iter().find(|old| (old.way, old.source()) == (leg.way, leg.source()));
             check_unless_stored(&leg.types, stored.and_then(|old| old.types.filter()))
         }),
@@ -158,9 +158,9 @@ fn filters(change: &Change) -> Result<(), Rejection> {
 
 fn protection(cluster: &Cluster, plan: &Plan, change: &Change) -> Result<(), Rejection> {
     let channels = match (&change.old, &change.new) {
-        (Some(Definition::Bridge(old)), new) => {
+        (Some(Definition::Bridge(old, _)), new) => {
             let removed = match new {
-                Some(Definition::Bridge(new)) => delta::bridge(old, new).removed,
+                Some(Definition::Bridge(new, _)) => delta::bridge(old, new).removed,
                 _ => delta::bridge(old, &Default::default()).removed,
             };
             removed.into_iter().filter(|leg| leg.0 == Direction::Export).map(|leg| leg.1).collect()
@@ -193,7 +193,7 @@ fn references(file: &File, plan: &Plan) -> Result<(), Fault> {
     let removed = BTreeSet::from_iter(removed.map(|change| &change.key.name));
     for (key, definition) in &plan.result {
         let used = match definition {
-            Definition::Bridge(spec) => spec.legs.iter().map(|leg| &leg.local).collect(),
+            Definition::Bridge(spec, _) => spec.legs.iter().map(|leg| &leg.local).collect(),
             other => Vec::from_iter(dead_letter_channel(Some(other))),
         };
         if let Some(channel) = used.into_iter().find(|channel| removed.contains(channel)) {

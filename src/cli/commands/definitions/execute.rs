@@ -44,13 +44,14 @@ pub async fn all<'a>(
         failure: None,
     };
     run.expect(order.first.iter().chain(&order.steps).chain(&order.last).flatten());
-    run.expect(order.protections.iter());
+    run.expect(order.pauses.iter().chain(&order.afterwards));
     run.stages(order.first).await;
     for step in order.steps {
         run.step(&step, accepted.clone()).await;
     }
+    run.stages(vec![order.pauses]).await;
     run.stages(order.last).await;
-    run.stages(vec![order.protections]).await;
+    run.stages(vec![order.afterwards]).await;
     let is_done = |progress: &Progress| progress.jobs_left == 0 && progress.has_changed;
     let done: Vec<&Change> = changes
         .iter()
@@ -179,7 +180,7 @@ async fn send(admin: &Admin, change: &Change, requests: Vec<Request>) -> Result<
 }
 
 async fn warn_of_bridge(admin: &Admin, change: &Change) {
-    if let Some(Definition::Bridge(_)) = &change.new {
+    if let Some(Definition::Bridge(..)) = &change.new {
         bridge::warn(admin, &change.key.name).await;
     }
 }

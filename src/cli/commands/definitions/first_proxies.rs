@@ -82,7 +82,7 @@ fn gaining(change: &Change) -> Vec<&Name> {
 /// A standby has no proxies of its own.
 fn exports(bridge: Option<&Definition>) -> BTreeSet<&Name> {
     match bridge {
-        Some(Definition::Bridge(spec)) if spec.standby_for.is_none() => {
+        Some(Definition::Bridge(spec, _)) if spec.standby_for.is_none() => {
             let legs = spec.legs.iter().filter(|leg| leg.way == Direction::Export);
             legs.map(|leg| &leg.local).collect()
         }

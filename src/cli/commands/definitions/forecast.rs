@@ -92,7 +92,7 @@ fn named_channels(changes: &[Change]) -> BTreeSet<Name> {
     let mut names = BTreeSet::new();
     for change in changes {
         match &change.new {
-            Some(Definition::Bridge(spec)) => {
+            Some(Definition::Bridge(spec, _)) => {
                 names.extend(spec.legs.iter().map(|leg| leg.local.clone()))
             }
             Some(Definition::Settings(of)) if change.key.kind == Kind::Proxy => {

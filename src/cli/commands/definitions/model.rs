@@ -125,14 +125,37 @@ pub enum Definition {
     Quota(QuotaSpec),
     User(Rights, Validity),
     Member(Member),
-    Bridge(BridgeSpec),
+    Bridge(BridgeSpec, Pause),
 }
+
+/// Whether something is paused or suspended. With `None` it stays as it is, and runs if it is new.
+pub type Pause = Option<bool>;
 
 impl Definition {
     pub fn settings(&self) -> Option<&Settings> {
         match self {
             Definition::Settings(settings) => Some(settings),
             _ => None,
+        }
+    }
+
+    /// Whether it is paused or suspended.
+    pub fn is_paused(&self) -> bool {
+        match self {
+            Definition::Settings(settings) => settings.suspended == Some(true),
+            Definition::Schedule(schedule) => schedule.paused == Some(true),
+            Definition::Bridge(_, paused) => *paused == Some(true),
+            Definition::Quota(_) | Definition::User(..) | Definition::Member(_) => false,
+        }
+    }
+
+    /// Its pause, if its kind can have one.
+    pub fn pause_mut(&mut self) -> Option<&mut Pause> {
+        match self {
+            Definition::Settings(settings) => Some(&mut settings.suspended),
+            Definition::Schedule(schedule) => Some(&mut schedule.paused),
+            Definition::Bridge(_, paused) => Some(paused),
+            Definition::Quota(_) | Definition::User(..) | Definition::Member(_) => None,
         }
     }
 
@@ -156,6 +179,7 @@ pub struct Settings {
     pub admin: Option<Name>,
     pub start: Option<Start>,
     pub webhook: Option<Webhook>,
+    pub suspended: Pause,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::first_proxies::FirstProxies;
 use super::model::{Definition, Key, Kind};
 use super::plan::Change;
-use super::requests;
 use super::secrets::Secrets;
+use super::{pauses, requests};
 use crate::types::limits::{ATOMIC_CHANGE_BYTES_MAX, ATOMIC_CHANGES_MAX};
 use crate::types::{Name, QosKey, QuotaSpec, Start};
 use crate::wire::admin::{AdminServiceRequest as Request, QosSpec, Target};
@@ -26,10 +26,13 @@ pub struct Order {
     pub first: Vec<Stage>,
     /// All that changes channels that exist, and the bridges among first proxies, in as few steps as fit.
     pub steps: Vec<Vec<Job>>,
+    /// Pauses or resumes what the steps have made or changed, which no step can do.
+    pub pauses: Stage,
     /// Users, member clusters, other new and removed bridges, and the removals that wait for those.
     pub last: Vec<Stage>,
-    /// Turns on the `loss_protection` of new channels, which would refuse their own limits and quotas.
-    pub protections: Stage,
+    /// Pauses or resumes bridges, and turns on the `loss_protection` of new channels, which would refuse their
+    /// own limits and quotas.
+    pub afterwards: Stage,
 }
 
 impl Order {
@@ -46,7 +49,7 @@ impl Order {
                 None if change.key.kind == Kind::Channel => {
                     new_channels.insert(&change.key.name);
                 }
-                Some(Definition::Bridge(old)) => {
+                Some(Definition::Bridge(old, _)) => {
                     bridged.extend(old.legs.iter().map(|leg| &leg.local))
                 }
                 _ => {}
@@ -55,6 +58,8 @@ impl Order {
         let mut first = Vec::new();
         let mut together = Vec::new();
         let mut last = Vec::new();
+        let mut pauses = Vec::new();
+        let mut afterwards = Vec::new();
         for (index, change) in changes.iter().enumerate() {
             let Key { channel, kind, name } = &change.key;
             let is_of_new = channel.as_ref().is_some_and(|name| new_channels.contains(name));
@@ -63,7 +68,7 @@ impl Order {
                 _ if firsts.is_bridged(change) => &mut together,
                 _ if is_of_new => &mut first,
                 (Kind::Channel, _, None) if bridged.contains(name) => &mut last,
-                (_, Some(Definition::Bridge(old)), Some(Definition::Bridge(new)))
+                (_, Some(Definition::Bridge(old, _)), Some(Definition::Bridge(new, _)))
                     if old.standby_for == new.standby_for =>
                 {
                     &mut together
@@ -75,15 +80,24 @@ impl Order {
             if is_of_new {
                 requests.iter_mut().for_each(start_with_channel);
             }
-            list.push(Job { change: index, requests });
+            let pause = pauses::requests(change);
+            if is_of_new && !firsts.is_bridged(change) {
+                requests.extend(pause);
+            } else if !pause.is_empty() {
+                let stage = if *kind == Kind::Bridge { &mut afterwards } else { &mut pauses };
+                stage.push(Job { change: index, requests: pause });
+            }
+            if !requests.is_empty() || !pauses::is_all(change) {
+                list.push(Job { change: index, requests });
+            }
         }
-        let protections = first.iter_mut().filter_map(defer_protection).collect();
+        afterwards.extend(first.iter_mut().filter_map(defer_protection));
         let steps = split(changes, firsts, together)?;
         let mut first = by_stage(changes, first);
         if !first.is_empty() || steps.len() > 1 {
             first.insert(0, raised_quotas(changes));
         }
-        Ok(Order { first, steps, last: by_stage(changes, last), protections })
+        Ok(Order { first, steps, pauses, last: by_stage(changes, last), afterwards })
     }
 }
 

@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use toml::de::{DeTable, DeValue};
 
 use super::entry::{Entry, suggestion};
-use super::model::{Definition, Definitions, Key, Kind, Member, Settings, Webhook};
+use super::model::{Definition, Definitions, Key, Kind, Member, Pause, Settings, Webhook};
 use super::schedule::Schedule;
 use super::shape;
 use super::source::Fault;
@@ -109,7 +109,7 @@ impl File {
                 Kind::Quota => Definition::Quota(quota(entry)?),
                 Kind::User => self.user(&key, entry)?,
                 Kind::Member => Definition::Member(self.member(&key, entry)?),
-                Kind::Bridge => Definition::Bridge(self.bridge(&key, entry)?),
+                Kind::Bridge => self.bridge(&key, entry)?,
             };
             self.definitions.insert(key, definition);
         }
@@ -137,14 +137,16 @@ impl File {
     }
 
     fn admin(&mut self, side: Side, entry: Entry<'_>) -> Result<Settings, Fault> {
-        let [types, filter, qos] = entry.fields(["types", "filter", "qos"])?;
+        let [types, filter, qos, suspended] =
+            entry.fields(["types", "filter", "qos", "suspended"])?;
         let types = self.subscription(types, filter)?;
-        Ok(Settings { types, qos: self.qos(side.admin_level(), qos)?, ..Settings::default() })
+        let qos = self.qos(side.admin_level(), qos)?;
+        Ok(Settings { types, qos, suspended: pause(suspended)?, ..Settings::default() })
     }
 
     fn proxy(&mut self, key: &Key, entry: Entry<'_>) -> Result<Settings, Fault> {
-        let [admin, from, types, filter, qos, webhook] =
-            entry.fields(["admin", "from", "types", "filter", "qos", "webhook"])?;
+        let [admin, from, types, filter, qos, webhook, suspended] =
+            entry.fields(["admin", "from", "types", "filter", "qos", "webhook", "suspended"])?;
         Ok(Settings {
             admin: admin.read(Name::from_str)?.filter(|name| *name != Name::default_admin()),
             start: from.read(values::start)?,
@@ -152,6 +154,7 @@ impl File {
             qos: self.qos(Level::Proxy, qos)?,
             webhook: webhook.value.map(|_| self.webhook(key, webhook)).transpose()?,
             labels: BTreeMap::new(),
+            suspended: pause(suspended)?,
         })
     }
 
@@ -222,7 +225,7 @@ impl File {
         })
     }
 
-    fn bridge(&mut self, key: &Key, entry: Entry<'_>) -> Result<BridgeSpec, Fault> {
+    fn bridge(&mut self, key: &Key, entry: Entry<'_>) -> Result<Definition, Fault> {
         let names = [
             "to",
             "export",
@@ -232,8 +235,9 @@ impl File {
             "known_as",
             "standby_for",
             "token_file",
+            "paused",
         ];
-        let [to, export, import, priorities, qos, known_as, standby_for, token_file] =
+        let [to, export, import, priorities, qos, known_as, standby_for, token_file, paused] =
             entry.fields(names)?;
         self.secret_files.extend(path(key, token_file)?);
         let mut spec = BridgeSpec {
@@ -253,7 +257,7 @@ impl File {
                 .map_err(|why| pair.invalid(&why).of_setting(why.code))?;
             spec.priorities.insert(from, pair.setting(values::priority)?.unwrap_or(from));
         }
-        Ok(spec)
+        Ok(Definition::Bridge(spec, pause(paused)?))
     }
 
     /// Reads a list of channels, or a table with the settings of each.
@@ -318,11 +322,12 @@ impl File {
 }
 
 fn schedule(entry: Entry<'_>) -> Result<Schedule, Fault> {
-    let [times, zone, no_overlap, deadline, event_hidden, rest @ ..] = entry.fields([
+    let [times, zone, no_overlap, deadline, paused, event_hidden, rest @ ..] = entry.fields([
         "schedule",
         "zone",
         "no_overlap",
         "deadline",
+        "paused",
         "event_hidden",
         "type",
         "domain",
@@ -353,7 +358,12 @@ fn schedule(entry: Entry<'_>) -> Result<Schedule, Fault> {
     spec.deadline_ms = deadline.read(values::seconds)?.map(|s| (s * 1000.0).round() as u64);
     let mut schedule = check(&spec, &deadline)?;
     schedule.event.take_if(|_| is_hidden);
+    schedule.paused = pause(paused)?;
     Ok(schedule)
+}
+
+fn pause(entry: Entry<'_>) -> Result<Pause, Fault> {
+    entry.value.map(|_| entry.flag()).transpose()
 }
 
 fn event(entries: [Entry<'_>; 10]) -> Result<Event, Fault> {

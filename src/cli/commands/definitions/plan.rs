@@ -6,6 +6,7 @@ use aqueduct_pure::filter::with_existing_text;
 
 use super::model::{self, Cluster, Definition, Definitions, Key, Kind, Scope, Settings, Webhook};
 use super::parse::File;
+use super::pauses;
 use super::render::fields;
 use crate::server::machine::WEBHOOK_REDELIVERY_DELAY;
 use crate::types::{ExpectedLoss, Name, QosKey, RedeliveryDelays, Validity};
@@ -85,7 +86,7 @@ pub fn rank(key: &Key, definition: &Definition) -> u8 {
         (Kind::Admin(_), _) => 2,
         // A channel keeps dead letters only once it has a proxy.
         (_, Definition::Settings(of)) => 3 + u8::from(of.qos.dead_letter_channel().is_some()),
-        (_, Definition::Bridge(of)) => 5 + u8::from(of.standby_for.is_some()),
+        (_, Definition::Bridge(of, _)) => 5 + u8::from(of.standby_for.is_some()),
         // Events and clients come when all consumers are there.
         (_, Definition::Schedule(_)) => 7,
         // An export can have more than its quota allows, if that was set later.
@@ -107,7 +108,7 @@ pub fn channels_to_read(file: &File, cluster: &Cluster, pruned: Option<&Scope>) 
     // A channel's protection also forbids the removal of its export.
     let mut bridged: BTreeSet<&Name> = BTreeSet::new();
     for definition in cluster.definitions.values() {
-        if let Definition::Bridge(spec) = definition {
+        if let Definition::Bridge(spec, _) = definition {
             bridged.extend(spec.legs.iter().map(|leg| &leg.local));
         }
     }
@@ -139,7 +140,8 @@ pub fn plan(file: &File, cluster: &Cluster, pruned: Option<&Scope>) -> Plan {
     for key in BTreeSet::from_iter(current.keys().chain(result.keys())) {
         let built_in = key.is_built_in().then_some(&blank);
         let old = current.get(key).or(built_in);
-        let new = result.get(key).or(built_in);
+        let reset = built_in.map(|blank| pauses::kept(blank.clone(), old));
+        let new = result.get(key).or(reset.as_ref());
         if old.map(fields) != new.map(fields)
             && !key.parent().map(Key::of_channel).is_some_and(is_gone)
         {
@@ -156,7 +158,7 @@ pub fn plan(file: &File, cluster: &Cluster, pruned: Option<&Scope>) -> Plan {
 }
 
 /// Keeps what a file does not decide: the spelling of an equal filter, SQS's labels, a hidden event or path,
-/// and the lifetime of a token.
+/// the lifetime of a token, and a pause that it does not mention.
 fn merged(mut wanted: Definition, current: Option<&Definition>) -> Definition {
     match (&mut wanted, current) {
         (Definition::Settings(new), Some(Definition::Settings(old))) => {
@@ -183,5 +185,5 @@ fn merged(mut wanted: Definition, current: Option<&Definition>) -> Definition {
         }
         _ => {}
     }
-    wanted
+    pauses::kept(wanted, current)
 }

@@ -73,6 +73,7 @@ async fn add_principals_and_bridges(
     }
     let filters = admin.bridge_filters().await?.value;
     for bridge in admin.bridges().await?.value.bridges {
+        let paused = (bridge.state == "paused").then_some(true);
         let priorities = bridge.priorities.iter();
         let spec = BridgeSpec {
             legs: own_legs(&bridge, &filters),
@@ -85,7 +86,7 @@ async fn add_principals_and_bridges(
             standby_for: bridge.standby_for,
             ..BridgeSpec::default()
         };
-        all.insert(Key::global(Kind::Bridge, &bridge.name), Definition::Bridge(spec));
+        all.insert(Key::global(Kind::Bridge, &bridge.name), Definition::Bridge(spec, paused));
     }
     Ok(())
 }
@@ -155,7 +156,8 @@ async fn channel(admin: &Admin, name: &Name) -> Result<(ChannelReport, Definitio
         let filter =
             filters.admin(admin.side, &admin.name).and_then(|found| found.filter.as_deref());
         let types = admin.types.clone().with_filter(filter);
-        let settings = Settings { qos: admin.qos.clone(), types, ..Settings::default() };
+        let suspended = admin.suspended.then_some(true);
+        let settings = Settings { qos: admin.qos.clone(), types, suspended, ..Settings::default() };
         add(Key::inside(name, Kind::Admin(admin.side), &admin.name), settings);
     }
     for proxy in report.proxies.iter().filter(|proxy| !MemberCluster::has_admin(&proxy.admin)) {
@@ -166,6 +168,7 @@ async fn channel(admin: &Admin, name: &Name) -> Result<(ChannelReport, Definitio
             types: proxy.types.clone().with_filter(filter),
             admin: (proxy.admin != Name::default_admin()).then(|| proxy.admin.clone()),
             webhook: webhook.map(|found| Webhook::new(found.url.parse().ok(), found.mode)),
+            suspended: proxy.suspended.then_some(true),
             ..Settings::default()
         };
         add(Key::inside(name, Kind::Proxy, &proxy.name), settings);

@@ -88,7 +88,7 @@ pub fn fields(definition: &Definition) -> Vec<(String, String)> {
     match definition {
         Definition::Settings(settings) => out.settings(settings),
         Definition::Schedule(schedule) => out.schedule(schedule),
-        Definition::Bridge(spec) => out.bridge(spec),
+        Definition::Bridge(spec, _) => out.bridge(spec),
         Definition::Quota(spec) => {
             out.channels("channels", &spec.channels);
             for &resource in QuotaResource::ALL {
@@ -121,6 +121,8 @@ pub fn fields(definition: &Definition) -> Vec<(String, String)> {
             out.flag("relay", member.relay);
         }
     }
+    let word = if definition.settings().is_some() { "suspended" } else { "paused" };
+    out.flag(word, definition.is_paused());
     out.0
 }
 
@@ -214,7 +216,7 @@ impl Fields {
         self.qos(&settings.qos);
     }
 
-    fn schedule(&mut self, Schedule { spec, event }: &Schedule) {
+    fn schedule(&mut self, Schedule { spec, event, .. }: &Schedule) {
         self.text("schedule", &spec.schedule);
         self.text("zone", &spec.zone);
         self.flag("no_overlap", spec.no_overlap);

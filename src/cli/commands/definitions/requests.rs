@@ -1,20 +1,23 @@
 //! The admin requests that make one change.
 
-use super::delta;
 use super::model::{Definition, Key, Kind, Member, Settings};
 use super::plan::Change;
 use super::secrets::Secrets;
+use super::{delta, pauses};
 use crate::types::{BridgeSpec, MemberCluster, Start, Validity};
 use crate::wire::admin::{
     AdminServiceRequest as Request, ClusterChange, LabelChanges, ProxySpec, WebhookChange,
     WebhookSpec,
 };
 
-/// The requests in their order.
+/// The requests in their order, without those of [`pauses::requests`].
 pub fn of(change: &Change, secrets: &Secrets) -> Vec<Request> {
     let Change { key, old, new, .. } = change;
     let name = key.name.clone();
     let Some(new) = new else { return vec![removal(key)] };
+    if pauses::is_all(change) {
+        return Vec::new();
+    }
     let request = match (old, new) {
         (Some(Definition::Settings(old)), Definition::Settings(new)) => {
             let mut requests = update(key, old, new);
@@ -27,7 +30,8 @@ pub fn of(change: &Change, secrets: &Secrets) -> Vec<Request> {
         }
         (_, Definition::Member(new)) => return member(change, new.clone(), secrets),
         (_, Definition::Schedule(new)) => {
-            Request::SetSchedule { channel: key.channel().clone(), name, spec: new.spec.clone() }
+            let spec = pauses::first_spec(change, &new.spec);
+            Request::SetSchedule { channel: key.channel().clone(), name, spec }
         }
         (_, Definition::Quota(spec)) => {
             Request::SetQuota { name, spec: spec.clone(), accepted: None }
@@ -41,10 +45,10 @@ pub fn of(change: &Change, secrets: &Secrets) -> Vec<Request> {
             token: secrets.digests[key],
             validity: Some(*validity).filter(|it| *it != Validity::Unlimited),
         },
-        (Some(Definition::Bridge(old)), Definition::Bridge(new)) => {
+        (Some(Definition::Bridge(old, _)), Definition::Bridge(new, _)) => {
             Request::UpdateBridge { name, update: delta::bridge(old, new), accepted: None }
         }
-        (_, Definition::Bridge(new)) => {
+        (_, Definition::Bridge(new, _)) => {
             let token = secrets.of_bridges.get(key).cloned().unwrap_or_default();
             Request::DefineBridge { name, wish: BridgeSpec { token, ..new.clone() } }
         }

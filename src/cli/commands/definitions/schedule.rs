@@ -1,5 +1,6 @@
 //! A schedule, in a form that is the same whether it comes from a file or from a cluster.
 
+use super::model::Pause;
 use crate::server::cron;
 use crate::types::{CloudDefaults, Code, Event, Rejection, Value};
 use crate::wire::admin::{ScheduleReport, ScheduleSpec};
@@ -13,6 +14,7 @@ pub struct Schedule {
     pub spec: ScheduleSpec,
     /// The event as a cluster reports it; `None` if it is hidden from the caller.
     pub event: Option<Event>,
+    pub paused: Pause,
 }
 
 impl Schedule {
@@ -24,7 +26,7 @@ impl Schedule {
         let event = spec.event.decode().map_err(invalid)?;
         let defaults = CloudDefaults::in_channel(&Event::default(), 0, NO_SOURCE);
         let event = template(&event.to_cloud_event_json(defaults), NO_SOURCE)?;
-        Ok(Schedule { spec, event: Some(event) })
+        Ok(Schedule { spec, event: Some(event), paused: None })
     }
 
     /// `source` is what the channel gives to events without a source.
@@ -35,7 +37,7 @@ impl Schedule {
         spec.zone = report.zone;
         spec.no_overlap = report.no_overlap;
         spec.deadline_ms = report.deadline_ms;
-        Ok(Schedule { spec, event })
+        Ok(Schedule { spec, event, paused: report.paused.then_some(true) })
     }
 }
 

@@ -97,7 +97,7 @@ impl Trial<'_> {
                 publish: of.publish,
                 consume: of.consume,
             }),
-            Definition::Bridge(mut spec) => {
+            Definition::Bridge(mut spec, _) => {
                 self.assume(&Name::system(), false);
                 for leg in &mut spec.legs {
                     if leg.local.is_system() || self.cluster.channels.contains_key(&leg.local) {
