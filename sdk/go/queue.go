@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -33,16 +34,18 @@ type Queue[T any] struct {
 	parts         []queuePart
 	update        bool
 	acceptLosses  bool
+	seenAt        atomic.Pointer[time.Time]
 }
 
 // queuePart is a channel or the proxy of a queue.
 type queuePart struct {
-	path, report, start string
-	qos, defaults       QoS
-	isOptional          bool // A user who only enqueues needs no right on it.
+	path, report  string
+	qos, defaults QoS
+	isOptional    bool // A user who only enqueues needs no right on it.
 }
 
-// NewQueue returns a queue, and creates those of its parts that are missing.
+// NewQueue returns a queue, and creates those of its parts that are missing. If its channel or its proxy is removed
+// later, its calls fail.
 func NewQueue[T any](ctx context.Context, client *Client, name string, options *QueueOptions) (*Queue[T], error) {
 	o := or(options, &QueueOptions{})
 	if name == "" || o.KeepResults < 0 {
@@ -57,7 +60,8 @@ func NewQueue[T any](ctx context.Context, client *Client, name string, options *
 	proxy := proxyPath(name, queueProxy)
 	q := &Queue[T]{client: client, name: name, update: o.Update, acceptLosses: o.AcceptLosses, parts: []queuePart{
 		{path: channelPath(name), report: channelPath(name) + "/qos", qos: maps.Clone(o.ChannelQoS)},
-		{path: proxy, report: proxy, start: "all", qos: maps.Clone(o.QoS), defaults: defaults},
+		// Without a start, it gets the events that wait for it, and none that have ended before.
+		{path: proxy, report: proxy, qos: maps.Clone(o.QoS), defaults: defaults},
 	}}
 	if o.KeepResults > 0 {
 		q.results = name + ".results"
@@ -69,6 +73,7 @@ func NewQueue[T any](ctx context.Context, client *Client, name string, options *
 	if e := q.ensure(ctx, client.call, q.parts, false); e != nil {
 		return nil, e
 	}
+	q.noteSeen()
 	return q, nil
 }
 
@@ -85,7 +90,7 @@ func (q *Queue[T]) ensure(ctx context.Context, call caller, parts []queuePart, i
 				delete(all, "max_deliveries")
 			}
 			maps.Copy(all, p.qos)
-			e = call.ensure(ctx, p.path, ProxyOptions{QoS: all, Start: p.start})
+			e = call.ensure(ctx, p.path, ProxyOptions{QoS: all})
 			// A quota refuses with the same status as a missing right, and then the part is certainly missing.
 			if e == nil || e.has(403) && e.Quota == "" && p.isOptional {
 				continue
@@ -113,7 +118,7 @@ func (q *Queue[T]) ensure(ctx context.Context, call caller, parts []queuePart, i
 // because a refused job could be lost.
 func (q *Queue[T]) apply(ctx context.Context, call caller, p queuePart, isWorker bool) *Error {
 	ensure := func(qos QoS, update bool) *Error {
-		return call.ensure(ctx, p.path, ProxyOptions{QoS: qos, Start: p.start, Update: update, AcceptLosses: q.acceptLosses})
+		return call.ensure(ctx, p.path, ProxyOptions{QoS: qos, Update: update, AcceptLosses: q.acceptLosses})
 	}
 	if e := ensure(p.qos, q.update); !e.has(403, 409) || q.update && (isWorker || e.has(409)) {
 		return e
@@ -171,17 +176,11 @@ func keepsOrder(qos QoS) bool {
 	return false
 }
 
-// guarded creates the queue once more if a call finds it removed.
-func guarded[T, R any](ctx context.Context, q *Queue[T], call func() (R, error)) (R, error) {
-	result, err := call()
-	var e *Error
-	if !errors.As(err, &e) || e.Code != "unknown_channel" || e.isUnknown {
-		return result, err
+func (q *Queue[T]) ensureResults(ctx context.Context, call caller) *Error {
+	if q.results == "" {
+		return nil
 	}
-	if e := q.ensure(ctx, q.client.call, q.parts, false); e != nil {
-		return result, e
-	}
-	return call()
+	return q.ensure(ctx, call, q.parts[len(q.parts)-1:], false)
 }
 
 // Name returns the name of the queue's channel, to which a handler can publish a follow-up.
@@ -189,7 +188,7 @@ func (q *Queue[T]) Name() string { return q.name }
 
 // Enqueue adds a job, as [Client.Publish] does.
 func (q *Queue[T]) Enqueue(ctx context.Context, data T, options *PublishOptions) (Accepted, error) {
-	return guarded(ctx, q, func() (Accepted, error) { return q.client.Publish(ctx, q.name, data, options) })
+	return adding(ctx, q, func() (Accepted, error) { return q.client.Publish(ctx, q.name, data, options) })
 }
 
 // EnqueueBatch adds up to 1,000 jobs, as [Client.PublishBatch] does.
@@ -198,7 +197,7 @@ func (q *Queue[T]) EnqueueBatch(ctx context.Context, jobs []Message[T]) ([]Accep
 	for i, job := range jobs {
 		messages[i] = Message[any]{Data: job.Data, Options: job.Options}
 	}
-	return guarded(ctx, q, func() ([]Accepted, error) { return q.client.PublishBatch(ctx, q.name, messages) })
+	return adding(ctx, q, func() ([]Accepted, error) { return q.client.PublishBatch(ctx, q.name, messages) })
 }
 
 // Work runs the queue's jobs, as the function [Work] does. It stores their results whenever the channel
@@ -210,12 +209,15 @@ func (q *Queue[T]) Work(ctx context.Context, handler Handler[T], options *WorkOp
 	o := *or(options, &WorkOptions{})
 	o.StopTimeout = or(o.StopTimeout, queueStopTimeout)
 	w := &worker{client: q.client, channel: q.name, proxy: queueProxy, handle: handler.run, isOfQueue: true}
-	e := q.ensure(ctx, q.client.insist, q.parts, true)
+	e := q.look(ctx, q.client.insist)
+	if e == nil {
+		e = q.ensure(ctx, q.client.insist, q.parts, true)
+	}
 	if e == nil && q.results != "" {
 		e = w.keepResults(ctx)
 		defer w.results.cancel(nil)
 		w.results.restore = func(ctx context.Context) *Error {
-			return q.ensure(ctx, q.client.insist, q.parts[len(q.parts)-1:], false)
+			return q.ensureResults(ctx, q.client.insist)
 		}
 	}
 	if ctx.Err() != nil {
@@ -224,7 +226,13 @@ func (q *Queue[T]) Work(ctx context.Context, handler Handler[T], options *WorkOp
 	if e != nil {
 		return e
 	}
-	return w.run(ctx, o)
+	err := w.run(ctx, o)
+	if isMissing(err) {
+		if e := q.look(ctx, q.client.call); e.has(404) {
+			return e
+		}
+	}
+	return err
 }
 
 // Backlog counts the jobs that have not ended.

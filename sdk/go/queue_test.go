@@ -305,7 +305,7 @@ func TestAStopWaitsForHandlersAndThenGivesTheirJobsBack(t *testing.T) {
 	equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 2})
 }
 
-func TestAQueueKeepsItsSettingsAndComesBackWhenRemoved(t *testing.T) {
+func TestAQueueKeepsItsSettingsUnlessItMayUpdateThem(t *testing.T) {
 	t.Parallel()
 	r := connect(t)
 	queueOf[int](r, nil)
@@ -319,15 +319,45 @@ func TestAQueueKeepsItsSettingsAndComesBackWhenRemoved(t *testing.T) {
 	says(t, q.Work(r.ctx, func(context.Context, *Job[int]) error { return nil }, nil), "Update")
 	plain := must(NewQueue[int](r.ctx, r.Client, r.name, &QueueOptions{QoS: QoS{"max_deliveries": 4}, Update: true}))
 	equal(t, limit(), 4)
-	r.remove(channelPath(r.name))
 	job := must(q.Enqueue(r.ctx, 1, nil))
-	equal(t, limit(), 3)
 	hasty, cancel := context.WithTimeout(r.ctx, 200*time.Millisecond)
 	defer cancel()
 	is(t, q.Result(hasty, job, nil), context.DeadlineExceeded)
 	check(plain.Work(r.ctx, func(context.Context, *Job[int]) error { return nil }, &WorkOptions{UntilEmpty: true}))
 	check(q.Result(r.ctx, job, nil))
 	says(t, plain.Result(r.ctx, job, nil), "give it KeepResults")
+}
+
+func TestARemovedQueueIsAnErrorAndItsSuccessorRepeatsNoJob(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	for _, path := range []string{proxyPath(r.name, queueProxy), channelPath(r.name)} {
+		q := queueOf[int](r, nil)
+		must(q.Enqueue(r.ctx, 1, nil))
+		equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 1})
+		remove := func(context.Context, *Job[int]) error {
+			r.remove(path)
+			return nil
+		}
+		removed := fmt.Sprintf("of the queue %q was removed", r.name)
+		says(t, q.Work(r.ctx, remove, nil), removed)
+		says(t, q.Work(r.ctx, remove, nil), removed)
+		_, err := q.Enqueue(r.ctx, 2, nil)
+		says(t, err, removed)
+		_, err = q.Backlog(r.ctx)
+		is(t, err, ErrNotFound)
+	}
+	q := queueOf[int](r, nil)
+	r.remove(proxyPath(r.name, queueProxy))
+	accepted := 0
+	until(t, "the producer notices", func() bool {
+		_, err := q.Enqueue(r.ctx, 3, nil)
+		if err == nil {
+			accepted++
+		}
+		return errors.Is(err, ErrNotFound)
+	})
+	equal(t, int(must(queueOf[int](r, nil).Backlog(r.ctx)).Ready), accepted)
 }
 
 func TestAResultHasTheKeyOfItsJob(t *testing.T) {

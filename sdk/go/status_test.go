@@ -66,6 +66,7 @@ func TestAJobOfALostHistoryCancelsNoOther(t *testing.T) {
 	q := queueOf[address](r, nil)
 	lost := must(q.Enqueue(r.ctx, "ada", nil))
 	r.remove(channelPath(r.name))
+	queueOf[address](r, nil)
 	equal(t, must(q.Enqueue(r.ctx, "bob", nil)).Seq, lost.Seq)
 	equal(t, must(q.Cancel(r.ctx, lost)), JobEnded)
 	equal(t, must(q.Backlog(r.ctx)), Backlog{Ready: 1})

@@ -334,7 +334,7 @@ async fn a_rust_job_reports_progress_carries_its_trace_and_is_interrupted_by_its
 }
 
 #[tokio::test]
-async fn a_rust_queue_is_created_again_and_changes_its_settings_only_on_request() {
+async fn a_rust_queue_changes_its_settings_only_on_request() {
     let cluster = cluster(1, &[]).await;
     let attempts = async || {
         let shown = run(&cluster, "qos get q --proxy workers").await;
@@ -345,6 +345,7 @@ async fn a_rust_queue_is_created_again_and_changes_its_settings_only_on_request(
     let first = queue(&cluster, "", QueueOptions::default()).await;
     first.enqueue(&job("a", 1)).await.unwrap();
     run(&cluster, "channel rm q --yes").await;
+    first.ensure().await.unwrap();
     assert_eq!(first.enqueue(&job("a", 1)).await.unwrap().seq, Some(1));
     assert_eq!(first.backlog().await.unwrap().ready, 1);
     // Nobody has chosen the first value, 25.
@@ -418,6 +419,7 @@ async fn the_dead_letters_and_results_of_a_removed_queue_name_no_job_of_its_succ
     queue.enqueue_batch(&[job("a", "bad"), job("b", "one")]).await.unwrap();
     work(&queue).await;
     run(&cluster, "channel rm q --yes").await;
+    queue.ensure().await.unwrap();
     queue.enqueue_batch(&[job("c", "two"), job("d", "three")]).await.unwrap();
     for (id, expected) in [("a", JobPhase::Unknown), ("b", JobPhase::Succeeded)] {
         assert_eq!(queue.cancel(id).await.unwrap(), JobStage::Ended);

@@ -1,19 +1,20 @@
 //! [`Queue`]: a channel with one proxy, and the defaults that jobs need.
 
 mod error;
+mod presence;
 mod setup;
 mod work;
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 pub use self::error::QueueError;
+use self::presence::Presence;
 pub use self::setup::QueueOptions;
 use self::setup::Role;
 use super::{
@@ -48,7 +49,7 @@ struct Parts {
     name: Name,
     proxy: Name,
     options: QueueOptions,
-    is_ensured: AtomicBool,
+    presence: Presence,
     publisher: Mutex<Option<Publisher>>,
 }
 
@@ -60,7 +61,7 @@ impl Client {
             name,
             proxy: Name::made(setup::PROXY.into()),
             options,
-            is_ensured: AtomicBool::new(false),
+            presence: Presence::default(),
             publisher: Mutex::default(),
         }))
     }
@@ -72,16 +73,16 @@ impl Queue {
         &self.0.name
     }
 
-    /// Creates what is missing now. The other calls do so at the queue's first use.
+    /// Creates what is missing now. The other calls do so only at the queue's first use, and fail after a removal.
     pub async fn ensure(&self) -> Result<(), QueueError> {
         self.ensure_as(Role::Caller).await
     }
 
     async fn ensure_as(&self, role: Role) -> Result<(), QueueError> {
-        let Parts { client, name, proxy, options, is_ensured, .. } = &*self.0;
+        let Parts { client, name, proxy, options, presence, .. } = &*self.0;
         let results = options.keep_results.map(|_| self.results()).transpose()?;
         options.ensure(&client.admin(), (name, proxy), results.as_ref(), role).await?;
-        is_ensured.store(true, Ordering::Relaxed);
+        presence.note_seen();
         Ok(())
     }
 
@@ -102,6 +103,9 @@ impl Queue {
     ) -> Result<Vec<Result<JobRef, PublishError>>, QueueError> {
         let prepared = events.iter().map(|event| self.prepare_job(event));
         let (jobs, encoded): (Vec<JobRef>, Vec<EventBytes>) = prepared.collect::<Result<_, _>>()?;
+        if self.0.presence.is_look_due() {
+            self.look().await?;
+        }
         let outcomes = self.using(|| self.publish(&encoded)).await?;
         let named = jobs.into_iter().zip(outcomes).map(|(job, outcome)| {
             let ack = outcome?;
@@ -184,19 +188,29 @@ impl Queue {
         self.using(|| async { Ok(work::backlog(client, name, Some(proxy.clone())).await?) }).await
     }
 
-    /// Makes a call that needs the queue, and creates the queue once more if it was removed.
+    /// Makes a call that needs the queue, and creates it at its first use. Later it creates only the channel of
+    /// results again.
     async fn using<T, F>(&self, call: impl Fn() -> F) -> Result<T, QueueError>
     where
         F: Future<Output = Result<T, QueueError>>,
     {
-        if self.0.is_ensured.load(Ordering::Relaxed) {
-            match call().await {
-                Err(error) if error.is_gone() => {}
-                done => return done,
-            }
+        if !self.0.presence.is_seen() {
+            self.ensure().await?;
         }
-        self.ensure().await?;
+        match call().await {
+            Err(error) if error.is_gone() => {}
+            done => return done,
+        }
+        self.look().await?;
+        let Parts { client, options, .. } = &*self.0;
+        let results = options.keep_results.map(|_| self.results()).transpose()?;
+        options.ensure_results(&client.admin(), results.as_ref(), Role::Caller).await?;
         call().await
+    }
+
+    /// Fails if the queue was removed.
+    async fn look(&self) -> Result<(), QueueError> {
+        Ok(self.0.presence.look(&self.0.client.admin(), &self.0.name).await?)
     }
 
     async fn ask(

@@ -163,7 +163,9 @@ impl Worker {
         }
         let is_queue = self.queue.is_some();
         let (mut results, mut lookout) = (OnceLock::new(), None);
-        if let Some(QueueHooks { prepare, find }) = self.queue.take() {
+        let mut find_removal = None;
+        if let Some(QueueHooks { prepare, find, removal }) = self.queue.take() {
+            find_removal = Some(removal);
             let found = tokio::select! { biased;
                 () = &mut self.stop => return Ok(()),
                 found = prepare => found?,
@@ -191,7 +193,14 @@ impl Worker {
         if let Some(results) = attempts.results.get() {
             results.close().await;
         }
-        ended
+        match (ended, find_removal) {
+            (Err(why), Some(removal))
+                if matches!(why.code, Code::UnknownChannel | Code::UnknownProxy) =>
+            {
+                Err(removal.await.unwrap_or(why))
+            }
+            (ended, _) => ended,
+        }
     }
 
     async fn work(

@@ -761,6 +761,22 @@ def test_a_task_that_asks_for_too_long_a_pause_fails(both: None) -> None:
     assert "at most seven days" in result.errors[0].traceback
 
 
+@pytest.mark.parametrize("part", ["", "/proxies/workers"])
+def test_a_removed_queue_ends_its_worker_and_refuses_tasks(
+    nodes: None, cluster: Cluster, part: str
+) -> None:
+    def remove(**_: Any) -> None:
+        signals.task_finished.disconnect(remove)
+        cluster.api("DELETE", channel_of() + part)
+
+    echo.enqueue(1)
+    signals.task_finished.connect(remove)
+    for call in (work, work, lambda: echo.enqueue(2)):
+        with options(OUTBOX=False), pytest.raises(Exception, match="of the queue .* was removed"):
+            call()
+    assert seen == [1] and not cluster.has(channel_of() + part)
+
+
 def test_a_removed_channel_of_results_is_created_again(nodes: None, cluster: Cluster) -> None:
     first = echo.enqueue(1)
     cluster.api("DELETE", channel_of("_results"))

@@ -256,12 +256,48 @@ def test_none_is_not_taken_for_an_id() -> None:
         MemoryClient().queue("mails").cancel(None)  # type: ignore[arg-type]
 
 
-def test_a_removed_queue_is_created_again(cluster: Cluster, client: Client, name: str) -> None:
+@pytest.mark.parametrize(
+    ("part", "code"), [("", "unknown_channel"), ("/proxies/workers", "unknown_proxy")]
+)
+def test_a_removed_queue_is_an_error_until_it_is_ensured(
+    cluster: Cluster, client: Client, name: str, part: str, code: str
+) -> None:
     queue = client.queue(name)
     queue.enqueue(1)
-    cluster.api("DELETE", name)
-    queue.enqueue(2)
+    for call in (
+        lambda: queue.work(lambda _: cluster.api("DELETE", name + part)),
+        lambda: queue.work(print),
+        lambda: queue.enqueue(2),
+        queue.backlog,
+    ):
+        with pytest.raises(AqueductError, match=f"of the queue '{name}' was removed") as raised:
+            call()
+        assert (raised.value.code, "start the program" in raised.value.hint) == (code, True)
+    assert not cluster.has(name + part)
+    queue.ensure()
+    queue.enqueue(3)
     assert queue.backlog() == (1, 0, 0)
+
+
+def test_a_producer_notices_a_removed_proxy_and_its_successor_gets_only_unfinished_jobs(
+    cluster: Cluster, client: Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("aqueduct_client._presence.LOOK_INTERVAL", 0.5)
+    accepted: list[object] = []
+
+    async def produce() -> None:
+        async with AsyncClient(cluster.urls, **cluster.access) as producer:
+            queue = producer.queue(name)
+            await queue.enqueue("finished")
+            await queue.work(lambda _: None, until_empty=True)
+            cluster.api("DELETE", f"{name}/proxies/workers")
+            while True:
+                accepted.append(await queue.enqueue("waiting"))
+
+    with pytest.raises(AqueductError, match="the proxy 'workers' of the queue"):
+        asyncio.run(asyncio.wait_for(produce(), SOON))
+    client.publish(name, "waiting")
+    assert client.queue(name).backlog() == (len(accepted) + 1, 0, 0)
 
 
 def test_the_right_to_publish_is_enough_once_the_queue_exists(

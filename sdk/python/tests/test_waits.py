@@ -81,7 +81,7 @@ def test_a_wait_does_without_heartbeats_that_a_gateway_holds_back() -> None:
     assert preferences == ["keep-waiting=60000", ""]
 
 
-def test_a_wait_goes_on_with_the_rest_of_its_time_after_its_queue_is_removed(
+def test_a_wait_goes_on_with_the_rest_of_its_time_after_its_results_are_removed(
     cluster: Cluster, client: Client, channel: str
 ) -> None:
     name = f"{channel}q"
@@ -94,7 +94,7 @@ def test_a_wait_goes_on_with_the_rest_of_its_time_after_its_queue_is_removed(
             if "/jobs/status" in path:
                 waits.append(int(path.rpartition("wait_ms=")[2].split()[0]))
                 if len(waits) == 1:
-                    cluster.api("DELETE", name)
+                    cluster.api("DELETE", f"{name}.results")
 
         gateway.own_status = remove_at_first_status
         queue = waiter.queue(name, keep_results="1d")

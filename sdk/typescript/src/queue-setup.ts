@@ -43,7 +43,8 @@ function channelPart(name: string, qos: Qos, defaults: Qos = {}): Part {
 
 function proxyPart(channel: string, qos: Qos, ofChannel: Qos): Part {
   const path = proxyPath(channel, QUEUE.proxy);
-  const ensure: Part["ensure"] = (send, qos, changes) => ensureProxy(send, path, { qos, ...changes, start: "all" });
+  // Without a start, it gets the events that wait for it, and none that have ended before.
+  const ensure: Part["ensure"] = (send, qos, changes) => ensureProxy(send, path, { qos, ...changes });
   // A proxy's own default would hide what the program has given for the channel.
   const defaults = Object.fromEntries(Object.entries(QUEUE.qos).filter(([name]) => !(name in ofChannel)));
   return { report: path, qos, defaults: forOrder(defaults, ofChannel), ensure };

@@ -3,11 +3,12 @@
 import { proxyPath } from "./addresses.js";
 import { distinctText, given } from "./arguments.js";
 import { call } from "./calls.js";
-import { AqueductError, describe, OutcomeUnknown, Snooze } from "./errors.js";
+import { describe, Snooze } from "./errors.js";
 import type { Accepted, EventOptions, Job, NewEvent, QueueJob } from "./events.js";
 import { handleOf, type Handle } from "./handles.js";
 import type { Nodes, Send } from "./nodes.js";
 import { QueueJobs, type JobStatus } from "./queue-jobs.js";
+import { isMissing, Presence } from "./queue-presence.js";
 import { QueueSetup } from "./queue-setup.js";
 import { endOfWait, type ResultOptions } from "./results.js";
 import { QUEUE, unknownTypeSnoozeMs } from "./rules.js";
@@ -90,13 +91,14 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
   readonly #setup: QueueSetup;
   readonly #jobs: QueueJobs;
   #ensured?: Promise<void>;
-  #isEnsured = false;
+  readonly #presence: Presence;
 
   constructor(backend: Backend, name: string, options?: QueueOptions) {
     this.name = distinctText("the queue's name", name);
     if (this.name === "") throw new TypeError("the queue's name must not be empty");
     this.#backend = backend;
     this.#setup = new QueueSetup(this.name, options, backend.nodes.log);
+    this.#presence = new Presence(this.name);
     this.#jobs = new QueueJobs(backend.nodes, backend.send, this.name);
   }
 
@@ -109,11 +111,11 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
   }
 
   enqueue(data: Data, options?: EventOptions): Promise<Accepted> {
-    return this.#backend.publish(data, options, this.#guard);
+    return this.#backend.publish(data, options, this.#guardJobs);
   }
 
   enqueueBatch(jobs: Iterable<EventOptions & { data: Data }>): Promise<Accepted[]> {
-    return this.#backend.publishBatch(jobs, this.#guard);
+    return this.#backend.publishBatch(jobs, this.#guardJobs);
   }
 
   async work(
@@ -121,15 +123,20 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
     options?: QueueWorkOptions,
   ): Promise<void> {
     const { stopTimeoutMs } = QUEUE;
-    await this.#backend.work(
-      [this.name, QUEUE.proxy, handler as WorkSource[2]],
-      { interrupt: true, stopTimeoutMs, ...given(options, WORK_OPTIONS), results: this.#setup.results },
-      {
-        prepare: (stop) => this.#prepare(stop),
-        restoreResults: (stop) => this.#restoreResults(stop),
-        onUnknownType: (job) => this.#snoozeUnknown(job),
-      },
-    );
+    try {
+      await this.#backend.work(
+        [this.name, QUEUE.proxy, handler as WorkSource[2]],
+        { interrupt: true, stopTimeoutMs, ...given(options, WORK_OPTIONS), results: this.#setup.results },
+        {
+          prepare: (stop) => this.#prepare(stop),
+          restoreResults: (stop) => this.#restoreResults(stop),
+          onUnknownType: (job) => this.#snoozeUnknown(job),
+        },
+      );
+    } catch (error) {
+      if (isMissing(error)) await this.#presence.look(this.#backend.send);
+      throw error;
+    }
   }
 
   async status(job: Accepted | string): Promise<JobStatus<Result>> {
@@ -162,33 +169,39 @@ export class ClientQueue<Data, Result> implements Queue<Data, Result> {
 
   async #ensureUntil(signal?: AbortSignal): Promise<void> {
     await this.#setup.ensure((request) => this.#backend.send(request, signal));
-    this.#isEnsured = true;
+    this.#presence.noteSeen();
   }
 
-  /** Creates the queue at its first use, and once more if it has been removed. */
+  /** Creates the queue at its first use. Later it creates only the channel of results again. */
   readonly #guard = async <T>(request: () => Promise<T>, signal?: AbortSignal): Promise<T> => {
     // A call with a signal shares no attempt, because the signal must end this call and no other.
-    if (!signal) await (this.#ensured ?? this.ensure());
-    else if (!this.#isEnsured) await this.#ensureUntil(signal);
-    const ensured = this.#ensured;
+    if (!signal) await (this.#ensured ?? (this.#presence.isSeen || this.ensure()));
+    else if (!this.#presence.isSeen) await this.#ensureUntil(signal);
     try {
       return await request();
     } catch (error) {
-      if (!(error instanceof AqueductError && error.code === "unknown_channel") || error instanceof OutcomeUnknown)
-        throw error;
-      // Calls that fail together share one attempt.
-      await (this.#ensured && this.#ensured !== ensured ? this.#ensured : this.ensure());
+      if (!isMissing(error)) throw error;
+      const send: Send = (request) => this.#backend.send(request, signal);
+      await this.#presence.look(send);
+      await this.#setup.ensureResults(send);
       return await request();
     }
   };
 
+  /** The guard of a call that adds jobs. */
+  readonly #guardJobs: Guard = (request) =>
+    this.#guard(async () => {
+      await this.#presence.lookIfDue(this.#backend.send);
+      return await request();
+    });
+
   /** A worker waits for the cluster for as long as it takes. */
   async #prepare(stop: AbortSignal): Promise<void> {
+    const send: Send = (request) => call(this.#backend.nodes, request, { signal: stop, isEndless: true });
     try {
-      await this.#setup.ensure(
-        (request) => call(this.#backend.nodes, request, { signal: stop, isEndless: true }),
-        true,
-      );
+      await this.#presence.look(send);
+      await this.#setup.ensure(send, true);
+      this.#presence.noteSeen();
     } catch (error) {
       if (!stop.aborted) throw error;
     }

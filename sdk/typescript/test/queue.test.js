@@ -160,12 +160,34 @@ testIn(
   },
 );
 
-testIn([CLUSTER], "a queue that was removed is made again", async ({ client, name }) => {
+for (const [part, code] of [
+  ["", "unknown_channel"],
+  ["/proxies/workers", "unknown_proxy"],
+]) {
+  testIn([CLUSTER], `a removed queue gives ${code} until it is ensured`, async ({ client, name }) => {
+    const queue = client.queue(name);
+    await queue.enqueue(1);
+    const removed = { code, message: /of the queue '.*' was removed/, hint: /start the program/ };
+    const remove = () => api("DELETE", name + part);
+    await assert.rejects(queue.work(remove), removed);
+    await assert.rejects(queue.work(remove), removed);
+    await assert.rejects(queue.enqueue(2), removed);
+    await assert.rejects(queue.backlog(), removed);
+    await queue.ensure();
+    await queue.enqueue(3);
+    assert.equal((await queue.backlog()).ready, 1);
+  });
+}
+
+testIn([CLUSTER], "a producer notices a removed proxy, whose successor repeats no job", async ({ client, name }) => {
   const queue = client.queue(name);
-  await queue.enqueue(1);
-  await api("DELETE", name);
-  await Promise.all([queue.enqueue(2), queue.enqueue(3)]);
-  assert.equal((await queue.backlog()).ready, 2);
+  await queue.enqueue("finished");
+  await queue.work(() => {}, drain);
+  await api("DELETE", `${name}/proxies/workers`);
+  let accepted = 0;
+  const produce = until(async () => (await queue.enqueue("waiting"), accepted++, false));
+  await assert.rejects(produce, { code: "unknown_proxy" });
+  assert.equal((await client.queue(name).backlog()).ready, accepted);
 });
 
 testIn([CLUSTER], "a user who may only publish can enqueue and cancel", async ({ client, name, logged }) => {

@@ -239,7 +239,8 @@ fn check_unit((name, text): (&String, &String)) -> Result<(), AdminError> {
 async fn create(admin: &Admin, target: &Target, qos: QosSpec) -> Result<(), AdminError> {
     let created = if let Target::Proxy { channel, proxy } = target {
         let (name, types) = (proxy.clone(), Subscription::default());
-        let spec = ProxySpec { name, start: Start::All, admin: None, qos, types };
+        // It gets the events that wait for it, and none that have ended before.
+        let spec = ProxySpec { name, start: Start::UNSET, admin: None, qos, types };
         admin.create_proxy(channel, &spec).await.map(drop)
     } else {
         admin

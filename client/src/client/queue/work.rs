@@ -23,13 +23,23 @@ impl Queue {
     /// [`stop_timeout`](Worker::stop_timeout) of 25 seconds. It stores results whenever the channel `NAME.results`
     /// exists, and ends with an error if the queue has other values than its options give.
     pub fn worker(&self) -> Worker {
-        let options = SubscribeOptions::durable(self.0.proxy.clone()).from(Start::All);
+        let options = SubscribeOptions::durable(self.0.proxy.clone()).from(Start::EXISTING_ONLY);
         let worker = self.0.client.worker(self.0.name.clone(), options);
         let mut worker = worker.interrupt(true).stop_timeout(STOP_TIMEOUT);
         worker.trace = self.0.options.trace.clone();
-        worker.queue =
-            Some(QueueHooks { prepare: self.clone().prepare(true).boxed(), find: self.find() });
+        worker.queue = Some(QueueHooks {
+            prepare: self.clone().prepare(true).boxed(),
+            find: self.find(),
+            removal: self.clone().removal().boxed(),
+        });
         worker
+    }
+
+    async fn removal(self) -> Option<Rejection> {
+        match self.look().await {
+            Err(QueueError::Admin(AdminError::Refused(why))) => Some(why),
+            _ => None,
+        }
     }
 
     fn find(&self) -> Find {
@@ -61,6 +71,7 @@ impl Queue {
 
     async fn try_to_prepare(&self, is_start: bool) -> Result<Found, QueueError> {
         if is_start {
+            self.look().await?;
             self.ensure_as(Role::Worker).await?;
         }
         let admin = self.0.client.admin();

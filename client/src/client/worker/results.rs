@@ -48,6 +48,8 @@ pub(in crate::client) struct QueueHooks {
     /// Creates the queue, and then does what `find` does.
     pub prepare: Finding,
     pub find: Find,
+    /// The error that says so, if the queue was removed.
+    pub removal: BoxFuture<'static, Option<Rejection>>,
 }
 
 /// Looks for a channel of results that a publisher may create at any time.

@@ -12,10 +12,11 @@ from typing_extensions import Unpack
 
 from . import _admin
 from ._admin import Backlog
-from ._errors import seconds
+from ._errors import AqueductError, seconds
 from ._events import Accepted, EventOptions, NewEvent
 from ._handlers import Handlers
 from ._middleware import Middleware
+from ._presence import is_missing
 from ._publisher import Publisher
 from ._queue_setup import QueueSetup
 from ._queued import JobStatus, Queued, Was
@@ -43,13 +44,13 @@ class _Calls:
 
     async def _enqueue(self, publisher: Publisher, event: NewEvent) -> Accepted:
         publish = partial(publisher.publish, self._setup.name, event)
-        return await self._setup.use(publisher.session, publish)
+        return await self._setup.add(publisher.session, publish)
 
     async def _enqueue_batch(
         self, publisher: Publisher, events: Iterable[NewEvent]
     ) -> list[Accepted]:
         publish = partial(publisher.publish_batch, self.name, list(events))
-        return await self._setup.use(publisher.session, publish)
+        return await self._setup.add(publisher.session, publish)
 
     def _work_options(
         self,
@@ -72,7 +73,7 @@ class _Calls:
             self._setup.results,
             True if interrupt is None else interrupt,
             QUEUE_STOP_TIMEOUT if stop_timeout is None else stop_timeout,
-            partial(self._setup.ensure, is_worker=True),
+            self._setup.prepare_worker,
             self._setup.ensure_results,
         )
 
@@ -122,7 +123,7 @@ class AsyncQueue(_Calls):
         self._client = client
 
     async def ensure(self) -> None:
-        """Creates what is missing now. The other calls do so at the queue's first use."""
+        """Creates what is missing now. The other calls do so only at the queue's first use."""
         await self._setup.ensure(self._client._session())
 
     async def enqueue(self, data: Any, **options: Unpack[EventOptions]) -> Accepted:
@@ -160,7 +161,12 @@ class AsyncQueue(_Calls):
             interrupt,
             stop_timeout,
         )
-        await self._client._run_worker(options)
+        try:
+            await self._client._run_worker(options)
+        except AqueductError as error:
+            if is_missing(error):
+                await self._setup.presence.look(self._client._session())
+            raise
 
     async def status(self, job: Accepted | str) -> JobStatus:
         """What state the job is in.
@@ -201,7 +207,7 @@ class Queue(_Calls):
         self._client = client
 
     def ensure(self) -> None:
-        """Creates what is missing now. The other calls do so at the queue's first use."""
+        """Creates what is missing now. The other calls do so only at the queue's first use."""
         complete(self._setup.ensure(self._client._session()))
 
     def enqueue(self, data: Any, **options: Unpack[EventOptions]) -> Accepted:
@@ -235,7 +241,12 @@ class Queue(_Calls):
             interrupt,
             stop_timeout,
         )
-        self._client._run_worker(options)
+        try:
+            self._client._run_worker(options)
+        except AqueductError as error:
+            if is_missing(error):
+                complete(self._setup.presence.look(self._client._session()))
+            raise
 
     def status(self, job: Accepted | str) -> JobStatus:
         """What state the job is in: see `AsyncQueue.status`."""

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from . import _admin, _mistakes
 from ._admin import Changes, Qos
 from ._errors import AqueductError
+from ._presence import Presence, is_missing
 from ._results import channel_name
 from ._rules import QUEUE_PROXY, QUEUE_QOS
 from ._session import Session, proxy_route, route
@@ -15,7 +16,6 @@ from ._session import Session, proxy_route, route
 T = TypeVar("T")
 
 EXISTS = ("channel_exists", "proxy_exists")
-GONE = ("unknown_channel", "unknown_proxy")
 ORDERS = (("orderbykey", "true"), ("exclusiveconsumer", "true"), ("maxinflight", "1"))
 
 Ensure = Callable[[Qos, Changes], Awaitable[None]]
@@ -39,19 +39,29 @@ class QueueSetup:
         self._qos = _admin.present(qos)
         self._channel_qos = _admin.present(channel_qos)
         self._changes = changes
-        self._is_ensured = False
+        self.presence = Presence(self.name)
 
     async def use(self, session: Session, call: Callable[[], Awaitable[T]]) -> T:
         """Makes a call that needs the queue."""
-        if not self._is_ensured:
+        if not self.presence.is_seen:
             await self.ensure(session)
         try:
             return await call()
         except AqueductError as error:
-            if error.code not in GONE:
+            if not is_missing(error):
                 raise
-        await self.ensure(session)
+        await self.presence.look(session)
+        await self.ensure_results(session)
         return await call()
+
+    async def add(self, session: Session, publish: Callable[[], Awaitable[T]]) -> T:
+        """Makes a call that adds jobs."""
+        await self.presence.look_if_due(session)
+        return await self.use(session, publish)
+
+    async def prepare_worker(self, session: Session) -> None:
+        await self.presence.look(session)
+        await self.ensure(session, is_worker=True)
 
     async def ensure(self, session: Session, is_worker: bool = False) -> None:
         """A worker raises if somebody has chosen another value. A refused job could be lost."""
@@ -63,7 +73,7 @@ class QueueSetup:
         defaults = _for_order(defaults, self._channel_qos)
         await ensure(self.path, partial(self._proxy, session), defaults, self._qos)
         await self.ensure_results(session, is_worker)
-        self._is_ensured = True
+        self.presence.note_seen()
 
     async def ensure_results(self, session: Session, is_worker: bool = False) -> None:
         """Creates only the channel of results, if the queue keeps them."""
@@ -73,7 +83,8 @@ class QueueSetup:
             await ensure(results, {"history_events": 0}, self._results_qos, is_optional=True)
 
     async def _proxy(self, session: Session, qos: Qos, changes: Changes) -> None:
-        settings = {"qos": qos, "from": "all", "types": None, "filter": None}
+        # Without a start, it gets the events that wait for it, and none that have ended before.
+        settings = {"qos": qos, "from": None, "types": None, "filter": None}
         await _admin.ensure_proxy(session, self.path, settings, changes)
 
     async def _ensure(

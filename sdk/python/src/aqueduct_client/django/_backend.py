@@ -19,9 +19,11 @@ from django.db import connections
 from django.utils.module_loading import import_string
 
 from .._client import Client
-from .._errors import AqueductError, OutcomeUnknown, seconds
+from .._errors import AqueductError, seconds
 from .._events import NewEvent, encode
 from .._nodes import log
+from .._presence import Presence, is_missing
+from .._runtime import complete
 from . import _commit, _declared
 from ._interface import BaseTaskBackend, base, exceptions, signals, to_json
 from ._options import PROXY, Options
@@ -37,7 +39,7 @@ OUTBOX_PAUSE = 0.25
 
 # Django makes a backend for each thread and each async request, so they share these two.
 _shared_client = cache(Client)
-_ensured: WeakKeyDictionary[Client, set[tuple[str, str | None]]] = WeakKeyDictionary()
+_presences: WeakKeyDictionary[Client, dict[tuple[str, str | None], Presence]] = WeakKeyDictionary()
 
 
 class AqueductBackend(BaseTaskBackend):
@@ -203,16 +205,26 @@ class AqueductBackend(BaseTaskBackend):
         listed = self._options["MIDDLEWARE"]
         return [import_string(entry) if isinstance(entry, str) else entry for entry in listed]
 
+    def _presence(self, queue: str) -> Presence:
+        channel = self._options.channel(queue)
+        of_client = _presences.setdefault(self.client, {})
+        return of_client.setdefault((channel, self._options.results), Presence(channel))
+
+    def _check_present(self, queue: str) -> None:
+        """Raises if this process has seen the queue, and it was removed since."""
+        complete(self._presence(queue).look(self.client._session()))
+
     def _ensure(self, queue: str, *, update: bool, accept_losses: bool = False) -> None:
         """Creates what a queue needs. With `update`, it raises unless given options take effect."""
         client = self.client
         options = self._options
         channel = options.channel(queue)
+        self._check_present(queue)
 
         def steps(only_given: bool) -> Iterator[partial[None]]:
             yield partial(client.ensure_channel, channel)
             qos = options.qos(queue, only_given=only_given)
-            yield partial(client.ensure_proxy, channel, PROXY, qos=qos, start="all")
+            yield partial(client.ensure_proxy, channel, PROXY, qos=qos)
             if options.results:
                 qos = options.results_qos(only_given=only_given)
                 yield partial(client.ensure_channel, options.results, qos=qos)
@@ -227,6 +239,7 @@ class AqueductBackend(BaseTaskBackend):
                 if update and self._can_see(step.args[0]):
                     as_given(update=True, accept_losses=accept_losses)
                     log.warning("the queue %r keeps values that are no defaults: %s", queue, error)
+        self._presence(queue).note_seen()
 
     def _can_see(self, channel: str) -> bool:
         try:
@@ -248,10 +261,10 @@ class AqueductBackend(BaseTaskBackend):
         channel = self._options.channel(record.queue)
         results = self._options.results
         # A channel without a proxy would not keep the task for the first worker.
-        ensured = _ensured.setdefault(self.client, set())
-        if (channel, results) not in ensured:
+        presence = self._presence(record.queue)
+        if not presence.is_seen:
             self._ensure(record.queue, update=False)
-            ensured.add((channel, results))
+        complete(presence.look_if_due(self.client._session()))
         options = record.options(trace)
         events = [(channel, NewEvent(record.call, **options))]
         if results:
@@ -270,7 +283,7 @@ class AqueductBackend(BaseTaskBackend):
         try:
             send()
         except AqueductError as error:
-            if error.code != "unknown_channel" or isinstance(error, OutcomeUnknown):
+            if not is_missing(error):
                 raise
             self._ensure(record.queue, update=False)
             send()

@@ -19,6 +19,7 @@ from .. import _rules
 from .._errors import AqueductError, GiveUp, Snooze, obeyable
 from .._events import Delivery
 from .._nodes import log
+from .._presence import is_missing
 from .._signals import on_signal
 from . import _commit, _declared
 from ._backend import AqueductBackend
@@ -107,12 +108,18 @@ class Worker:
                 stack.enter_context(relay.running())
                 if options["until_empty"]:
                     relay.wait_for_first_pass(self._stop.is_set)
-            self._client.work_many(
-                sources,
-                middleware=[self._note_return, _like_a_request, *self._backend._middleware()],
-                results=self._options.results,
-                **options,
-            )
+            try:
+                self._client.work_many(
+                    sources,
+                    middleware=[self._note_return, _like_a_request, *self._backend._middleware()],
+                    results=self._options.results,
+                    **options,
+                )
+            except AqueductError as error:
+                if is_missing(error):
+                    for queue in queues:
+                        self._backend._check_present(queue)
+                raise
 
     def _queue(self, name: str) -> Queue:
         return Queue(self._client, self._options.channel(name))
