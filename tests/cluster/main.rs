@@ -69,6 +69,7 @@ mod losses;
 mod member_clusters;
 mod membership;
 mod monitoring;
+mod moving;
 mod oidc;
 mod operating;
 mod permissions;
