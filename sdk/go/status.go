@@ -37,11 +37,33 @@ type JobStatus struct {
 	Seq uint64
 	// Attempts counts those that have begun.
 	Attempts int
-	// Reason is the last error of a pending job, or why the job has failed or was cancelled.
+	// Reason is the last error of a pending job, or why the job has failed, was cancelled or is unknown.
 	Reason string
 	// Progress and Result are what [Event.Decode] stores in an any. They need a right to read the channel of results.
 	// [Queue.Progress] and [Queue.Result] read them into other types.
 	Progress, Result any
+	// History has its failed attempts and the one that has then succeeded, oldest first. It needs the channel's
+	// property job_history.
+	History []Attempt
+	// HistoryError says why History is empty although the channel has one, as while its index is being built.
+	HistoryError string
+}
+
+// Attempt is an attempt in the history of a job. What the cluster does not know is zero.
+type Attempt struct {
+	_ struct{}
+	// Attempt is its number, from 1.
+	Attempt int
+	// Proxy is the proxy that has delivered the job.
+	Proxy string
+	// Started and Ended are times of the cluster's clock.
+	Started, Ended time.Time
+	// Worker is the name of the worker that had the job.
+	Worker string
+	// Error is empty for the attempt that has succeeded.
+	Error string
+	// Recorded is false if its note was lost, so that only its number and its proxy are known.
+	Recorded bool
 }
 
 // JobState is the state in which [Queue.Cancel] has found a job.
@@ -99,6 +121,8 @@ type reported struct {
 	Seq              uint64
 	Attempts         int
 	Progress, Result *listed
+	History          []Attempt
+	HistoryError     string `json:"history_error"`
 }
 
 func (r *reported) isOfNode() bool { return r.Phase != "" }
@@ -180,6 +204,7 @@ func (q *Queue[T]) Status(ctx context.Context, job Accepted) (JobStatus, error) 
 		return JobStatus{}, err
 	}
 	status := JobStatus{ID: or(answer.ID, job.ID), Phase: answer.Phase, Seq: answer.Seq, Attempts: answer.Attempts, Reason: answer.Reason}
+	status.History, status.HistoryError = answer.History, answer.HistoryError
 	if event := answer.Progress.eventOrNil(); event != nil {
 		err = event.Decode(&status.Progress)
 	}

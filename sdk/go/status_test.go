@@ -5,10 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -160,4 +162,30 @@ func TestAWaitLeavesANodeThatHangsAfterSixSeconds(t *testing.T) {
 	if took := time.Since(began); took > 7500*time.Millisecond {
 		t.Fatalf("it took %v", took)
 	}
+}
+
+func TestAHistoryHasEachFailedAttemptAndTheLast(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	options := &QueueOptions{QoS: QoS{"redelivery_delay": "10ms"}, ChannelQoS: QoS{"job_history": true, "retention": "7d"}}
+	q := must(NewQueue[bool](r.ctx, r.Client, r.name, options))
+	good, flaky := must(q.Enqueue(r.ctx, false, nil)), must(q.Enqueue(r.ctx, true, nil))
+	endings := []error{errors.New("boom"), fmt.Errorf("busy: %w", Retry(time.Millisecond)), nil}
+	check(q.Work(r.ctx, func(_ context.Context, job *Job[bool]) error {
+		if job.Data {
+			return endings[job.Attempt-1]
+		}
+		return nil
+	}, &WorkOptions{UntilEmpty: true}))
+	until(t, "all attempts are noted", func() bool { return len(must(q.Status(r.ctx, flaky)).History) == len(endings) })
+	earliest := time.Now().Add(-2 * soon)
+	for i, of := range must(q.Status(r.ctx, flaky)).History {
+		text, _, _ := strings.Cut(of.Error, ":")
+		equal(t, []any{of.Attempt, of.Proxy, text, of.Recorded}, []any{i + 1, "workers", []string{"boom", "busy", ""}[i], true})
+		if !strings.Contains(of.Worker, fmt.Sprintf("-%d-", os.Getpid())) || of.Started.Before(earliest) || of.Ended.Before(of.Started) {
+			t.Fatalf("the attempt is %+v", of)
+		}
+		earliest = of.Ended
+	}
+	equal(t, len(must(q.Status(r.ctx, good)).History), 0)
 }

@@ -790,6 +790,44 @@ def test_a_removed_channel_of_results_is_created_again(nodes: None, cluster: Clu
     assert [finished(result).return_value for result in (first, second)] == seen == [1, 2]
 
 
+@tasks.task(takes_context=True)
+def fail_until(context: Any, attempt: int) -> None:
+    if context.attempt < attempt:
+        raise OSError(f"attempt {context.attempt} of many")
+
+
+def with_history(**given: Any) -> override_settings:
+    return options(CHANNEL_QOS={"default": {"job_history": True, "retention": "7d"}}, **given)
+
+
+def test_the_history_gives_a_result_more_than_ten_errors_and_workers(
+    both: None, cluster: Cluster
+) -> None:
+    with with_history(MAX_ATTEMPTS=20):
+        result = finished(fail_until.enqueue(13))
+        cluster.until(lambda: result.refresh() or len(result.errors) == 12)
+    assert all(f"attempt {at} of" in of.traceback for at, of in enumerate(result.errors, 1))
+    assert [of.exception_class for of in result.errors] == [JobFailed] * 2 + [OSError] * 10
+    assert result.attempts == 13 and all(str(os.getpid()) in of for of in result.worker_ids)
+
+
+def test_the_history_gives_a_result_the_attempts_that_no_worker_has_stored(
+    nodes: None, cluster: Cluster
+) -> None:
+    with with_history(MAX_ATTEMPTS=2):
+        result = echo.enqueue(1)
+        path = f"{channel_of()}/proxies/workers/pull"
+        for attempt in (1, 2):
+            asked = {"max": 1, "wait_ms": 20_000, "consumer": f"other-{attempt}"}
+            [job] = cluster.api("POST", path, json=asked)["deliveries"]
+            settle(cluster, nack=[job["token"]], reason=f"boom {attempt}")
+        cluster.until(lambda: result.refresh() or result.is_finished)
+    assert [worker.split()[0] for worker in result.worker_ids] == ["other-1", "other-2"]
+    assert result.status == "FAILED" and len(result.errors) == 2
+    assert all(f"boom {at}" in of.traceback for at, of in enumerate(result.errors, 1))
+    assert result.started_at < result.last_attempted_at <= result.finished_at
+
+
 @tasks.task
 def erase_itself() -> None:
     seen.append(backend.client.erase(channel_of(), filter="EXISTS data.args").erased)

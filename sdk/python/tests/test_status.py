@@ -1,14 +1,18 @@
 """The status of a job: in memory and on a cluster, and with few rights."""
 
+import asyncio
+import os
 import threading
 import uuid
 from dataclasses import replace
+from datetime import datetime, timedelta, timezone
 
 import pytest
-from conftest import Cluster
+from conftest import SOON, Cluster
 
 from aqueduct_client import (
     AqueductError,
+    AsyncClient,
     Client,
     Delivery,
     GiveUp,
@@ -35,7 +39,8 @@ def test_a_status_follows_its_job(either: Client, name: str) -> None:
     queue.enqueue(0, id="later", delay=3600)
     ids = ["good", "bad", "odd", "unwanted", "early", "flaky"]
     good, *_ = [queue.enqueue(0, id=id) for id in ids]
-    assert queue.status("other") == JobStatus("other", "unknown")
+    unknown = queue.status("other")
+    assert unknown.reason and replace(unknown, reason=None) == JobStatus("other", "unknown")
     assert queue.status("later") == JobStatus("later", "delayed", 1, 0)
     assert queue.status(good) == JobStatus("good", "waiting", 2, 0)
     queue.cancel("unwanted")
@@ -73,6 +78,52 @@ def test_a_status_follows_its_job(either: Client, name: str) -> None:
         assert reason in status.reason
         with pytest.raises(TimeoutError if phase == "retrying" else JobFailed, match=reason):
             queue.result(id)
+
+
+HISTORY = {"job_history": True, "retention": "7d"}
+
+
+def fail_in_every_way(job: Delivery) -> None:
+    if job.id == "bad":
+        raise GiveUp("no mailbox")
+    endings = [OSError("boom"), Snooze(0.01), Retry(0.01)]
+    if job.id == "flaky" and job.delivery <= len(endings):
+        raise endings[job.delivery - 1] from OSError("busy")
+
+
+def test_a_history_has_each_failed_attempt_and_the_last(
+    cluster: Cluster, either: Client, name: str
+) -> None:
+    queue = either.queue(name, qos={"redelivery_delay": "10ms"}, channel_qos=HISTORY)
+    for id in ("good", "bad", "flaky"):
+        queue.enqueue(0, id=id)
+    queue.work(fail_in_every_way, until_empty=True)
+    cluster.until(lambda: len(queue.status("flaky").history) == 3)
+    history = queue.status("flaky").history
+    errors = [(1, "OSError: boom"), (2, "OSError: busy"), (3, None)]
+    assert [(of.attempt, of.error) for of in history] == errors
+    assert all(of.recorded and of.proxy == "workers" for of in history)
+    assert all(f"-{os.getpid()}-" in of.worker for of in history)
+    times = [time for of in history for time in (of.started, of.ended)]
+    assert times == sorted(times)
+    assert abs(datetime.now(timezone.utc) - times[0]) < timedelta(minutes=2)
+    [given_up] = queue.status("bad").history
+    assert "no mailbox" in given_up.error and not queue.status("good").history
+
+
+def test_an_async_queue_has_a_history_only_with_the_property(cluster: Cluster, name: str) -> None:
+    async def check() -> None:
+        async with AsyncClient(cluster.urls, **cluster.access) as client:
+            plain = client.queue(f"{name}p")
+            noting = client.queue(name, channel_qos=HISTORY)
+            for queue in (plain, noting):
+                await queue.enqueue(0, id="bad")
+                await queue.work(fail_in_every_way, until_empty=True)
+            while not any(of.error for of in (await noting.status("bad")).history):
+                await asyncio.sleep(0.02)
+            assert (await plain.status("bad")).history == ()
+
+    asyncio.run(asyncio.wait_for(check(), SOON))
 
 
 def test_a_handle_names_no_other_job_with_its_sequence(either: Client, name: str) -> None:

@@ -217,11 +217,16 @@ export class Attempt {
       case "snooze":
         return { action: "snooze", delay_ms: delayMs(value as Snooze) };
       case "retry":
-        failSpan(value);
-        return { action: "nack", delay_ms: delayMs(value as Retry), reason: "the handler asked for a retry" };
+        return this.#retry(value as Retry);
       default:
         return this.#fail(value);
     }
+  }
+
+  #retry(thrown: Retry): Verdict {
+    failSpan(thrown);
+    const reason = thrown.cause === undefined ? "the handler asked for a retry" : asReason(describe(thrown.cause));
+    return { action: "nack", delay_ms: delayMs(thrown), reason };
   }
 
   #giveUp(thrown: GiveUp): Verdict {

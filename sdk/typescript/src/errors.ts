@@ -99,12 +99,15 @@ export class GiveUp extends Error {
   override name = "GiveUp";
 }
 
-/** Thrown by a handler: the attempt has failed, and the next follows `afterMs` later. */
+/** Thrown by a handler: the attempt has failed, and the next follows `afterMs` later. A `cause` is the attempt's error. */
 export class Retry extends Error {
   override name = "Retry";
 
-  constructor(readonly afterMs: number) {
-    super(`try again in ${afterMs} ms`);
+  constructor(
+    readonly afterMs: number,
+    options?: { cause?: unknown },
+  ) {
+    super(`try again in ${afterMs} ms`, options);
   }
 }
 

@@ -31,7 +31,7 @@ export type { Handler, Handlers, Middleware } from "./handlers.js";
 export { LongNumber } from "./json.js";
 export type { KeyEventsOptions } from "./keys.js";
 export type { JobFields } from "./log.js";
-export type { JobPhase, JobStatus } from "./queue-jobs.js";
+export type { JobAttempt, JobPhase, JobStatus } from "./queue-jobs.js";
 export type { Queue, QueueHandler, QueueHandlers, QueueOptions, QueueWorkOptions } from "./queue.js";
 export type { ResultOptions } from "./results.js";
 export type { Schedule, ScheduleOptions } from "./schedules.js";

@@ -13,8 +13,12 @@ import {
   type Properties,
   type Sent,
 } from "./memory-rules.js";
+import type { ReportedAttempt } from "./queue-jobs.js";
 import type { Backlog } from "./settings.js";
 import { now, wallClock } from "./timers.js";
+
+/** The history has so many first attempts of a job, and its last. */
+const ATTEMPTS_NOTED = 100;
 
 /** An accepted event. Its times are on the client's clock. */
 export interface Stored {
@@ -36,6 +40,9 @@ export interface Entry extends Stored {
   /** The deliveries that count: a snooze or a release uses up none. */
   attempts: number;
   reason: string;
+  /** When its latest delivery began, and who got it. */
+  lease?: Pick<ReportedAttempt, "started" | "worker">;
+  history: ReportedAttempt[];
 }
 
 /** What makes an event a repeat of another. */
@@ -164,7 +171,15 @@ export class MemoryProxy {
   offer(stored: Stored): void {
     if (stored.isErased) return;
     if (this.types.length > 0 && !this.types.some((pattern) => matchesType(pattern, stored.event.type))) return;
-    const entry: Entry = { ...stored, state: "waiting", deliveries: 0, failures: 0, attempts: 0, reason: "" };
+    const entry: Entry = {
+      ...stored,
+      state: "waiting",
+      deliveries: 0,
+      failures: 0,
+      attempts: 0,
+      reason: "",
+      history: [],
+    };
     this.#entries.set(entry.seq, entry);
     this.#pending.push(entry);
   }
@@ -221,7 +236,7 @@ export class MemoryProxy {
   }
 
   /** Leases the next events that are due. */
-  pull(max: number): Pulled[] {
+  pull(max: number, worker?: string): Pulled[] {
     const time = this.channel.clock();
     return this.unblocked(time)
       .filter(({ dueAt }) => dueAt <= time)
@@ -230,6 +245,7 @@ export class MemoryProxy {
         entry.state = "in_flight";
         entry.deliveries++;
         entry.attempts++;
+        entry.lease = { started: this.#date(), worker: worker ?? null };
         const { seq, event, accepted_us, deliveries: delivery } = entry;
         return {
           seq,
@@ -288,6 +304,17 @@ export class MemoryProxy {
     entry.dueAt = this.channel.clock() + (back_off ? backOffMs(this.properties, entry.failures) : delay_ms);
     if (action === "give_up") this.#makeDeadLetter(entry, "terminated by consumer");
     if (action === "nack" && entry.failures >= limit) this.#makeDeadLetter(entry, `max deliveries (${limit}) reached`);
+    if (action === "nack" || action === "give_up") this.#note(entry, reason);
+    if (action === "ack" && entry.failures > 0) this.#note(entry, null);
+  }
+
+  #note({ attempts: attempt, state, lease, history }: Entry, error: string | null): void {
+    if (!lease || !this.properties.job_history || (attempt > ATTEMPTS_NOTED && state === "waiting")) return;
+    history.push({ attempt, proxy: this.name, ...lease, ended: this.#date(), error, recorded: true });
+  }
+
+  #date(): string {
+    return new Date(wallClock() + this.channel.clock() - now()).toISOString();
   }
 
   #makeDeadLetter(entry: Entry, cause: string): void {

@@ -138,14 +138,18 @@ export class MemoryNodes extends Nodes {
       case "DELETE proxies * filter":
         return {};
       case "POST proxies * pull": {
-        const { max, settle: settlement } = parse<{ max: number; settle?: Settlement }>(body);
+        const {
+          max,
+          consumer,
+          settle: settlement,
+        } = parse<{ max: number; consumer?: string; settle?: Settlement }>(body);
         const proxy = this.#proxy(name, item);
         const queue = () => ({
           keeps_results: this.#channels.get(`${name}.results`)?.qos.keep_last ?? false,
           last_seq: 0,
         });
-        if (settlement) return { ...this.#settleAndPull(proxy, settlement, max), queue: queue() };
-        const deliveries = this.#pull(proxy, max);
+        if (settlement) return { ...this.#settleAndPull(proxy, settlement, max, consumer), queue: queue() };
+        const deliveries = this.#pull(proxy, max, consumer);
         if (deliveries.length === 0) await wait();
         return { deliveries, queue: queue() };
       }
@@ -260,23 +264,23 @@ export class MemoryNodes extends Nodes {
     return { accepted: publish.map(({ event }, index) => channels[index].accept(event)) };
   }
 
-  #settleAndPull(proxy: MemoryProxy, settlement: Settlement, max: number): object {
+  #settleAndPull(proxy: MemoryProxy, settlement: Settlement, max: number, consumer?: string): object {
     const results = settle(proxy, settlement);
     try {
-      return { results, deliveries: this.#pull(proxy, max) };
+      return { results, deliveries: this.#pull(proxy, max, consumer) };
     } catch (error) {
       return { results, deliveries: [], pull_error: { message: String(error) } };
     }
   }
 
-  #pull(proxy: MemoryProxy, max: number): object[] {
+  #pull(proxy: MemoryProxy, max: number, consumer?: string): object[] {
     const limit = DELIVERIES_MAX + proxy.properties.max_deliveries;
     const endless = proxy.pending().find(({ state, deliveries }) => state === "waiting" && deliveries > limit);
     if (endless)
       throw new Error(
         `event ${endless.seq} was put off over ${limit} times (${endless.reason || "snoozed"}); let it end, or set max_deliveries`,
       );
-    return proxy.pull(max);
+    return proxy.pull(max, consumer);
   }
 
   #explain(channel: MemoryChannel, query: URLSearchParams): object {

@@ -22,6 +22,7 @@ const DEFAULTS = {
   keep_last_age: 0,
   history_events: Number.MAX_SAFE_INTEGER,
   index_keys: false,
+  job_history: false,
   retention: "",
   ack_wait: 30_000,
   max_deliveries: 25,
@@ -36,7 +37,15 @@ export type Properties = typeof DEFAULTS;
 const DAY_MS = 86_400_000;
 const UNITS_MS: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: DAY_MS };
 const EVENT_BYTES_MAX = 1 << 20;
-const ONLY_OF_CHANNELS = ["dedup_window", "keep_last", "keep_last_age", "history_events", "index_keys", "retention"];
+const ONLY_OF_CHANNELS = [
+  "dedup_window",
+  "keep_last",
+  "keep_last_age",
+  "history_events",
+  "index_keys",
+  "job_history",
+  "retention",
+];
 /** The members that may differ between an event and its repeat, and those of its body. */
 const UNCOMPARED = [
   "time",
@@ -58,7 +67,8 @@ const READERS: { [Name in keyof Properties]: (text: string) => Properties[Name] 
   keep_last_age: (text) => readTime(text, 3_650 * DAY_MS),
   history_events: (text) => (text === "0" ? 0 : lack("a history_events other than 0")),
   index_keys: readBoolean,
-  retention: (text) => (text === "forever" ? text : lack("a retention other than forever")),
+  job_history: readBoolean,
+  retention: (text) => (text === "forever" ? text : readTime(text, 3_650 * DAY_MS)?.toString()),
   ack_wait: (text) => readTime(text, DAY_MS) || undefined,
   max_deliveries: (text) => (/^\d+$/.test(text) && Number(text) <= 1_000_000 ? Number(text) : undefined),
   redelivery_delay: (text) => {

@@ -17,6 +17,8 @@ const REASONS: Record<string, string | undefined> = {
   skipped: "the job was cancelled",
 };
 
+const UNKNOWN = "the channel has no job with this id";
+
 function phaseOf({ state, deliveries, dueAt }: Entry, time: number): JobPhase {
   if (state !== "waiting") return PHASES[state];
   if (deliveries > 0) return "retrying";
@@ -30,7 +32,7 @@ export function statusOf(
   channel: MemoryChannel,
   results?: MemoryChannel,
 ): Reported {
-  if (!job) return { id, phase: "unknown", seq: null, attempts: null, reason: null, progress: null, result: null };
+  if (!job) return { id, phase: "unknown", seq: null, attempts: null, reason: UNKNOWN, progress: null, result: null };
   const { seq, state } = job;
   const attempts = ["acked", "expired", "skipped"].includes(state) ? null : job.attempts;
   const reason = REASONS[state] ?? (job.reason || null);
@@ -44,7 +46,7 @@ export function statusOf(
 
   const phase = phaseOf(job, channel.clock());
   const progress = last(progressSubject(id), PROGRESS);
-  const status = { id, phase, seq, attempts, reason, progress, result: null };
+  const status = { id, phase, seq, attempts, reason, progress, result: null, history: job.history };
   if (phase !== "succeeded") return status;
   const failure = last(id, FAILURE);
   // A later job with the id may have failed.

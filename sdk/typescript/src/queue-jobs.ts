@@ -14,6 +14,20 @@ import { now } from "./timers.js";
 export type JobPhase =
   "waiting" | "delayed" | "running" | "retrying" | "succeeded" | "failed" | "cancelled" | "unknown";
 
+/** An attempt in the history of a job. */
+export interface JobAttempt {
+  /** Its number, from 1. */
+  attempt: number;
+  proxy: string;
+  started?: Date;
+  ended?: Date;
+  worker?: string;
+  /** The attempt that has succeeded has none. */
+  error?: string;
+  /** False if its note was lost, so that only its number and its proxy are known. */
+  recorded: boolean;
+}
+
 /** What the cluster knows of a job. */
 export interface JobStatus<Result = unknown> {
   /** The id of the job that was found. For a duplicate by subject, it is that of the earlier job. */
@@ -23,12 +37,24 @@ export interface JobStatus<Result = unknown> {
   seq?: number;
   /** The attempts that have begun, if that is still known. */
   attempts?: number;
-  /** The last error of a pending job, or why it has failed or was cancelled. */
+  /** The last error of a pending job, or why it has failed, was cancelled or is unknown. */
   reason?: string;
   /** The last value that its handler has given to `progress`. */
   progress?: unknown;
   /** What its handler has returned, if it has succeeded, and its result is kept and may be read. */
   result?: Result;
+  /** With `job_history`, its failed attempts and the one that has then succeeded, oldest first. */
+  history: JobAttempt[];
+  /** Why `history` is empty although the channel has one, as while its index is being built. */
+  historyError?: string;
+}
+
+/** An attempt, as a node writes it. */
+export interface ReportedAttempt extends Pick<JobAttempt, "attempt" | "proxy" | "recorded"> {
+  started: string | null;
+  ended: string | null;
+  worker: string | null;
+  error: string | null;
 }
 
 /** A node's answer. */
@@ -40,6 +66,8 @@ export interface Reported {
   reason: string | null;
   progress: Listed | null;
   result: Listed | null;
+  history?: ReportedAttempt[];
+  history_error?: string;
 }
 
 /** The state in which a cancellation has found its job. */
@@ -53,6 +81,18 @@ interface Cancelled {
 
 /** After these refusals the channel of results may still tell: it needs no right on the queue. */
 const ONLY_OF_STATUS = ["not_allowed", "unknown_proxy"];
+
+function readAttempt({ attempt, proxy, started, ended, worker, error, recorded }: ReportedAttempt): JobAttempt {
+  return {
+    attempt,
+    proxy,
+    started: started ? new Date(started) : undefined,
+    ended: ended ? new Date(ended) : undefined,
+    worker: worker ?? undefined,
+    error: error ?? undefined,
+    recorded,
+  };
+}
 
 /** The jobs of one queue. */
 export class QueueJobs {
@@ -77,6 +117,8 @@ export class QueueJobs {
       reason: answer.reason ?? undefined,
       progress: answer.progress ? readEvent(answer.progress).data : undefined,
       result: answer.result ? readEvent<T>(answer.result).data : undefined,
+      history: (answer.history ?? []).map(readAttempt),
+      ...(answer.history_error && { historyError: answer.history_error }),
     };
   }
 

@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { performance } from "node:perf_hooks";
 import { test } from "node:test";
-import { Client, GiveUp, makeDelivery, Snooze } from "aqueduct-client";
+import { Client, GiveUp, makeDelivery, Retry, Snooze } from "aqueduct-client";
 import { MemoryClient } from "aqueduct-client/testing";
 import { access, api, events, gate, nightly, order, until } from "./cluster.js";
 import { forward, reply, serve } from "./servers.js";
@@ -434,7 +434,7 @@ testIn(
     const queue = client.queue(name, { ...KEEP, qos: { redelivery_delay: "1h" } });
     const kinds = ["succeeds", "retries", "snoozes", "gives up", "is unstorable", "is cancelled"];
     const jobs = await queue.enqueueBatch(kinds.map((id) => ({ data: 1, id })));
-    const none = { reason: undefined, progress: undefined, result: undefined };
+    const none = { reason: undefined, progress: undefined, result: undefined, history: [] };
     assert.deepEqual(await queue.status(jobs[0]), { ...none, id: "succeeds", phase: "waiting", seq: 1, attempts: 0 });
     await queue.cancel("is cancelled");
     const later = await queue.enqueue(1, { delayMs: 600_000 });
@@ -601,4 +601,28 @@ testIn([CLUSTER], "a failure has a stack trace without data", async ({ client, n
   const [{ stack_trace }] = (await api("GET", `${name}/explain?seq=1`)).proxies;
   assert.match(stack_trace, /^RangeError\n +at .*lookUp/);
   assert.doesNotMatch(stack_trace, /secret|start of a line/);
+});
+
+testIn([MEMORY, CLUSTER], "a history has each failed attempt and the last", async ({ client, name }) => {
+  const channelQos = { job_history: true, retention: "7d" };
+  const queue = client.queue(name, { qos: { redelivery_delay: "10ms" }, channelQos });
+  for (const id of ["good", "bad", "flaky"]) await queue.enqueue(0, { id });
+  const endings = [new Error("boom"), new Snooze(10), new Retry(10, { cause: new Error("busy") })];
+  await queue.work(({ id, delivery }) => {
+    if (id === "bad") throw new GiveUp("no mailbox");
+    if (id === "flaky" && delivery <= endings.length) throw endings[delivery - 1];
+  }, drain);
+  const historyOf = async (id) => (await queue.status(id)).history;
+  await until(async () => (await historyOf("flaky")).length === 3);
+  const history = await historyOf("flaky");
+  assert.deepEqual(
+    history.map(({ attempt, proxy, error, recorded }) => [attempt, proxy, error, recorded]),
+    ["Error: boom", "Error: busy", undefined].map((error, index) => [index + 1, "workers", error, true]),
+  );
+  assert.ok(history.every(({ worker }) => worker.includes(`-${process.pid}-`)));
+  const times = history.flatMap(({ started, ended }) => [started.getTime(), ended.getTime()]);
+  assert.deepEqual(times, times.toSorted());
+  assert.ok(Math.abs(Date.now() - times[0]) < 120_000);
+  assert.match((await historyOf("bad"))[0].error, /no mailbox/);
+  assert.deepEqual(await historyOf("good"), []);
 });

@@ -19,6 +19,7 @@ from ._middleware import Middleware
 from ._queue import AsyncQueue, Queue
 from ._queued import JobStatus
 from ._schedules import Schedule
+from ._status import Attempt
 from ._subjects import Cancellation
 
 __all__ = [
@@ -26,6 +27,7 @@ __all__ = [
     "AqueductError",
     "AsyncClient",
     "AsyncQueue",
+    "Attempt",
     "Backlog",
     "Cancellation",
     "Client",

@@ -134,7 +134,7 @@ class Memory:
             case ["POST", "channels", name, "proxies", proxy, "jobs", "cancel"]:
                 return self._cancel(self.channel(name), self._proxy(name, proxy), body)
             case ["GET", "channels", name, "proxies", proxy, "jobs", "status"]:
-                return self._status(name, self._proxy(name, proxy), query)
+                return self._status(name, proxy, query)
             case ["POST", "channels", name, "proxies", proxy, "pull"]:
                 pulled = self._answer_proxy(self._proxy(name, proxy), "pull", body)
                 results = self._channels.get(f"{name}.results")
@@ -157,7 +157,9 @@ class Memory:
                 }
             case "pull":
                 settled = self._answer_proxy(proxy, "settle", body.get("settle", {}))
-                return settled | {"deliveries": proxy.pull(body["max"], self._now())}
+                return settled | {
+                    "deliveries": proxy.pull(body["max"], body.get("consumer"), self._now())
+                }
             case "settle":
                 for action in ("ack", "nack", "give_up", "release", "snooze"):
                     for token in body.get(action, ()):
@@ -172,13 +174,17 @@ class Memory:
                 raise lacking(f"this change of a proxy's {route}")
         return {}
 
-    def _status(self, channel: str, proxy: Proxy, query: dict[str, str]) -> Any:
+    def _status(self, channel: str, name: str, query: dict[str, str]) -> Any:
+        proxy = self._proxy(channel, name)
         id = query.get("id", "")
         found = _memory_status.find(proxy, id, int(query.get("seq", 0)))
         results = self._channels.get(f"{channel}.results")
         if "results" in query:
             results = self.channel(query["results"])
-        return _memory_status.report(channel, id, found, results, self._now())
+        answer = _memory_status.report(channel, id, found, results, self._now())
+        if proxy.qos["job_history"]:
+            answer["history"] = _memory_status.history(name, found)
+        return answer
 
     def _cancel(self, channel: Channel, proxy: Proxy, body: Any) -> Any:
         found = _memory_status.find(proxy, body["id"], body.get("seq"))

@@ -5,13 +5,15 @@ import math
 import re
 from collections import ChainMap
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 from . import _json
 from ._events import JSON_TYPES
 from ._memory_qos import DEFAULTS, backoff_ms, effective, lacking, milliseconds, refusal
 
 EVENT_BYTES_MAX = 1 << 20
+# The history has so many first attempts of a job, and its last.
+ATTEMPTS_NOTED = 100
 # The attributes that may differ between an event and its repeat.
 UNCOMPARED = (
     *("time", "datacontenttype", "traceparent", "tracestate"),
@@ -70,6 +72,16 @@ class Stored:
         return {"seq": self.seq, "event": _json.loads(self._text), "accepted_us": accepted_us}
 
 
+class Note(NamedTuple):
+    """An attempt in the history of a job."""
+
+    attempt: int
+    started: float
+    ended: float
+    worker: str | None
+    error: str | None
+
+
 @dataclass
 class Entry:
     """An event at a proxy."""
@@ -82,6 +94,10 @@ class Entry:
     reason: str = ""
     settled: float = 0
     """The time of its latest settlement."""
+    started: float = 0
+    """The time of its latest delivery."""
+    worker: str | None = None
+    history: list[Note] = field(default_factory=list)
 
 
 @dataclass
@@ -127,11 +143,13 @@ class Proxy:
         holders = {_key(entry): entry for entry in self.pending.values() if entry.deliveries}
         return [entry for entry in ready if holders.setdefault(_key(entry), entry) is entry]
 
-    def pull(self, count: int, now: float) -> list[dict[str, Any]]:
+    def pull(self, count: int, worker: str | None, now: float) -> list[dict[str, Any]]:
         pulled = []
         for entry in self.deliverable(now)[:count]:
             entry.state = "in_flight"
             entry.deliveries += 1
+            entry.started = now
+            entry.worker = worker
             lease = {
                 "token": f"{entry.stored.seq}-{entry.deliveries}",
                 "delivery": entry.deliveries,
@@ -173,6 +191,11 @@ class Proxy:
             entry.due = now + options.get("delay_ms", 0)
             if action == "nack" and options.get("back_off", "delay_ms" not in options):
                 entry.due = now + backoff_ms(qos, entry.failures)
+        if qos["job_history"] and entry.failures and action in ("ack", "nack", "give_up"):
+            attempt = entry.failures + (action == "ack")
+            error = None if action == "ack" else options.get("reason", "no reason given")
+            if attempt <= ATTEMPTS_NOTED or seq not in self.pending:
+                entry.history.append(Note(attempt, entry.started, now, entry.worker, error))
 
 
 def check_repeat(stored: Stored, first: Stored | None) -> None:

@@ -21,6 +21,7 @@ DEFAULTS = PROXY_DEFAULTS | {
     "keep_last_age": 0,
     "history_events": None,
     "index_keys": False,
+    "job_history": False,
     "retention": None,
 }
 UNITS = {"": 1, "ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
@@ -48,7 +49,10 @@ def parse(qos: Mapping[str, Any], known: Mapping[str, Any]) -> dict[str, Any]:
 
 def _value(name: str, text: str) -> object:
     match name:
-        case "index_keys" | "keep_last" | "order_by_key" if text in ("true", "false"):
+        case "index_keys" | "job_history" | "keep_last" | "order_by_key" if text in (
+            "true",
+            "false",
+        ):
             return text == "true"
         case "order_policy" if text in ("any", "fifo", "priority"):
             return text
@@ -60,7 +64,7 @@ def _value(name: str, text: str) -> object:
             return text
         case "redelivery_delay":
             return "/".join(str(milliseconds(step)) for step in text.split("/"))
-        case "ack_wait" | "dedup_window" | "keep_last_age" | "redelivery_delay_max":
+        case "ack_wait" | "dedup_window" | "keep_last_age" | "redelivery_delay_max" | "retention":
             return milliseconds(text)
     raise lacking(f"{name}={text}")
 

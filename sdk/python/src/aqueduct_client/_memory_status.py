@@ -1,5 +1,6 @@
 """The status of a job of `MemoryClient`, as a node reports it."""
 
+from datetime import datetime, timezone
 from typing import Any
 
 from . import _rules
@@ -34,7 +35,7 @@ def report(
     """The answer for the latest job that `find` has found."""
     answer: dict[str, Any] = dict.fromkeys(OPTIONAL) | {"id": id, "phase": "unknown"}
     if not found:
-        return answer
+        return answer | {"reason": "the channel has no job with this id"}
     entry = found[-1]
     seq = entry.stored.seq
 
@@ -65,6 +66,21 @@ def report(
         answer["reason"] = failure_reason(listed["event"].get("data"))
         answer["ended_us"] = listed["accepted_us"]
     return answer
+
+
+def history(proxy: str, found: list[Entry]) -> list[dict[str, Any]]:
+    """The attempts of the job that `report` is about."""
+    return [
+        note._asdict()
+        | {"started": _date(note.started), "ended": _date(note.ended)}
+        | {"proxy": proxy, "recorded": True}
+        for entry in found[-1:]
+        for note in entry.history
+    ]
+
+
+def _date(ms: float) -> str:
+    return datetime.fromtimestamp(ms / 1000, timezone.utc).isoformat(timespec="milliseconds")
 
 
 def _phase(entry: Entry, now: float) -> str:

@@ -1,6 +1,7 @@
 """A job of a queue, as a caller names it: its status, its result and its cancellation."""
 
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -10,7 +11,7 @@ from ._events import Accepted, identifier
 from ._results import Awaited
 from ._rules import QUEUE_PROXY
 from ._session import Request, Session, proxy_route
-from ._status import Status
+from ._status import Attempt, Status
 
 Was = Literal["waiting", "running", "ended"]
 
@@ -28,11 +29,15 @@ class JobStatus:
     attempts: int | None = None
     """How many attempts have begun, if that is still known."""
     reason: str | None = None
-    """The last error of a pending job, or why the job has failed or was cancelled."""
+    """The last error of a pending job, or why the job has failed, was cancelled or is unknown."""
     progress: Any = None
     """The last value of its `Delivery.progress`."""
     result: Any = None
     """What its handler has returned, for as long as the queue keeps that."""
+    history: Sequence[Attempt] = ()
+    """With `job_history`, its failed attempts and the one that has then succeeded, oldest first."""
+    history_error: str | None = None
+    """Why `history` is empty although the channel has one, as while its index is being built."""
 
 
 class Queued:
@@ -53,7 +58,15 @@ class Queued:
         progress = found.progress.data if found.progress else None
         result = found.result.data if found.result else None
         return JobStatus(
-            found.id, found.phase, found.seq, found.attempts, found.reason, progress, result
+            found.id,
+            found.phase,
+            found.seq,
+            found.attempts,
+            found.reason,
+            progress,
+            result,
+            found.history,
+            found.history_error,
         )
 
     async def result(self, results: str, end: float) -> Any:

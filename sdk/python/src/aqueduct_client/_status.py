@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Container
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
@@ -10,6 +11,22 @@ from ._events import Event, read_event, read_time
 from ._session import Session, proxy_route
 
 ENDED = ("succeeded", "failed", "cancelled")
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """An attempt in the history of a job."""
+
+    attempt: int
+    """Its number, from 1."""
+    proxy: str
+    started: datetime | None
+    ended: datetime | None
+    worker: str | None
+    error: str | None
+    """`None` for the attempt that has succeeded."""
+    recorded: bool
+    """`False` if its note was lost, so that only its number and its proxy are known."""
 
 
 class Status(NamedTuple):
@@ -23,6 +40,8 @@ class Status(NamedTuple):
     ended_at: datetime | None
     result: Event | None
     progress: Event | None
+    history: tuple[Attempt, ...]
+    history_error: str | None
 
 
 async def ask(
@@ -61,4 +80,17 @@ def _read(answer: dict[str, Any]) -> Status:
         read_time(answer["ended_us"]),
         answer["result"] and read_event(answer["result"]),
         answer["progress"] and read_event(answer["progress"]),
+        tuple(map(_read_attempt, answer.get("history") or ())),
+        answer.get("history_error"),
+    )
+
+
+def _read_attempt(of: dict[str, Any]) -> Attempt:
+    # Python 3.10 does not read the Z.
+    started, ended = (
+        of[name] and datetime.fromisoformat(of[name].replace("Z", "+00:00"))
+        for name in ("started", "ended")
+    )
+    return Attempt(
+        of["attempt"], of["proxy"], started, ended, of["worker"], of["error"], of["recorded"]
     )

@@ -33,7 +33,7 @@ from ._results import Results
 from .signals import task_enqueue_failed
 
 APP = "aqueduct_client.django"
-UNCHANGED = ("channel_exists", "proxy_exists", "not_allowed")
+UNCHANGED = ("proxy_exists", "not_allowed")
 # How often a caller that waits for a task in the outbox looks whether it has been sent.
 OUTBOX_PAUSE = 0.25
 
@@ -222,7 +222,7 @@ class AqueductBackend(BaseTaskBackend):
         self._check_present(queue)
 
         def steps(only_given: bool) -> Iterator[partial[None]]:
-            yield partial(client.ensure_channel, channel)
+            yield partial(client.ensure_channel, channel, qos=options["CHANNEL_QOS"].get(queue))
             qos = options.qos(queue, only_given=only_given)
             yield partial(client.ensure_proxy, channel, PROXY, qos=qos)
             if options.results:
@@ -233,6 +233,8 @@ class AqueductBackend(BaseTaskBackend):
             try:
                 step(update=update, accept_losses=accept_losses)
             except AqueductError as error:
+                if error.code == "channel_exists":  # only without `update`
+                    continue
                 if error.code not in UNCHANGED or not self._has_proxy(channel):
                     raise
                 # Without any right on the results, the worker names the one that it needs.

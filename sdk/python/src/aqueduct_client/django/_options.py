@@ -26,6 +26,7 @@ OPTIONS: dict[str, tuple[Any, tuple[Any, ...], str]] = {
     "PREFIX": ("tasks", (str,), "text"),
     "MAX_ATTEMPTS": (QUEUE_QOS["max_deliveries"], (int,), "a whole number"),
     "QOS": ({}, (Mapping,), "a dict with the properties of each queue"),
+    "CHANNEL_QOS": ({}, (Mapping,), "a dict with the properties of each queue's channel"),
     "KEEP_RESULTS": ("1d", (str, type(None)), "a duration such as '7d', or None"),
     "ENQUEUE_ON_COMMIT": (None, (bool, type(None)), "True or False"),
     "OUTBOX": (None, (bool, str, type(None)), "True, False or a database's name in DATABASES"),
@@ -56,12 +57,13 @@ class Options:
         self.outbox = self._database_of_outbox()
         for queue in queues:
             self.channel(queue)
-        for queue, qos in self["QOS"].items():
-            if not isinstance(qos, Mapping) or (queues and queue not in queues):
-                example = "{'default': {'rate_limit': 10}}"
-                raise self._error(f"QOS has {queue!r}, but takes names from QUEUES: {example}")
+        for name, example in [("QOS", "'rate_limit': 10"), ("CHANNEL_QOS", "'retention': '7d'")]:
+            for queue, qos in self[name].items():
+                if not isinstance(qos, Mapping) or (queues and queue not in queues):
+                    advice = f"takes names from QUEUES: {{'default': {{{example}}}}}"
+                    raise self._error(f"{name} has {queue!r}, but {advice}")
         try:
-            for qos in (self.results_qos(), *self["QOS"].values()):
+            for qos in (self.results_qos(), *self["QOS"].values(), *self["CHANNEL_QOS"].values()):
                 present(qos)
         except ValueError as error:
             raise self._error(str(error)) from None

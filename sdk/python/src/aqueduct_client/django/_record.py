@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 import traceback
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import datetime, timezone
 from typing import Any
@@ -12,9 +12,10 @@ from typing import Any
 from django.conf import settings
 
 from .. import _json
-from .._errors import GiveUp
+from .._errors import GiveUp, JobFailed
 from .._events import Delivery, Event, EventOptions, NewEvent
 from .._results import JOB, key_text
+from .._status import Attempt
 from . import _declared
 from ._interface import base
 
@@ -27,6 +28,7 @@ BRIEF_TRACEBACK_MAX = 80
 RESERVED_BYTES = 600
 # What the attribute that names the task's event needs, besides the name of its channel.
 JOB_BYTES = 40
+UNKNOWN = "unknown"
 UNIX_TIME_MAX = 253_402_300_799
 
 
@@ -50,6 +52,14 @@ def _is_call(data: object) -> bool:
         and isinstance(data.get("kwargs", {}), dict)
         and all(isinstance(at, (int, float)) and abs(at) <= UNIX_TIME_MAX for at in times)
     )
+
+
+def _described(error: BaseException) -> list[str]:
+    """The path of an exception's class, and its traceback."""
+    text = "".join(traceback.format_exception(error)).encode(errors="replace").decode()
+    if len(text) > TRACEBACK_MAX:
+        text = f"{text[: TRACEBACK_MAX // 2]}\n[...]\n{text[-TRACEBACK_MAX // 2 :]}"
+    return [f"{type(error).__module__}.{type(error).__qualname__}", text]
 
 
 class NotStored:
@@ -89,6 +99,8 @@ class Record:
     attempts: int = 0
     workers: list[str] = field(default_factory=list)
     errors: list[list[str]] = field(default_factory=list)
+    failed: list[int] = field(default_factory=list)
+    """The cluster's numbers of the attempts with the latest `errors`."""
     seq: int | None = None
     """The sequence of the task's event. A record of `enqueue`, or of release 0.4.0, has none."""
     returned: list[Any] = field(default_factory=list)
@@ -131,6 +143,7 @@ class Record:
         if is_brief:
             data["returned"] = []
             data["workers"] = self.workers[-1:]
+            data["failed"] = self.failed[-1:]
             data["errors"] = [[of, text[-BRIEF_TRACEBACK_MAX:]] for of, text in self.errors[-1:]]
         if self.finished_at is None:
             used = len(_json.dumps(data | {"call": None}).encode())
@@ -148,6 +161,7 @@ class Record:
         self.attempts = earlier.attempts
         self.workers = earlier.workers
         self.errors = earlier.errors
+        self.failed = earlier.failed
 
     def start(self, worker: str) -> None:
         self.status = "RUNNING"
@@ -165,12 +179,43 @@ class Record:
         self.status = status
         self.finished_at = time.time()
 
-    def add_error(self, error: BaseException) -> None:
-        text = "".join(traceback.format_exception(error)).encode(errors="replace").decode()
-        if len(text) > TRACEBACK_MAX:
-            text = f"{text[: TRACEBACK_MAX // 2]}\n[...]\n{text[-TRACEBACK_MAX // 2 :]}"
-        path = f"{type(error).__module__}.{type(error).__qualname__}"
-        self.errors = [*self.errors, [path, text]][-ATTEMPTS_KEPT:]
+    def add_error(self, error: BaseException, attempt: int) -> None:
+        self.errors = [*self.errors, _described(error)][-ATTEMPTS_KEPT:]
+        self.failed = [*self.failed, attempt][-ATTEMPTS_KEPT:]
+
+    def add_history(self, history: Sequence[Attempt]) -> None:
+        """Adds what no worker has stored, such as crashes and the attempts before the last ten."""
+        # A replay of a dead letter counts its attempts from 1 again, and has a new record.
+        first = max((at for at, of in enumerate(history) if of.attempt == 1), default=0)
+        noted = [of for of in history[first:] if of.recorded]
+        if not noted:
+            return
+        known = self.attempts
+        self.attempts = max(known, noted[-1].attempt)
+        workers = [UNKNOWN] * (known - len(self.workers)) + self.workers
+        self.workers = workers + [UNKNOWN] * (self.attempts - len(workers))
+        for of in noted:
+            if of.worker and self.workers[of.attempt - 1] == UNKNOWN:
+                self.workers[of.attempt - 1] = of.worker
+            if of.started:
+                started = of.started.timestamp()
+                if of.attempt == 1:
+                    self.started_at = min(self.started_at or started, started)
+                if of.attempt > known:
+                    self.last_attempted_at = started
+        # The errors of a worker of release 0.6.0 have no numbers, so the history would repeat them.
+        if len(self.failed) == len(self.errors):
+            reasons = {of.attempt: of.error for of in noted if of.error is not None}
+            errors = {number: _described(JobFailed(self.id, of)) for number, of in reasons.items()}
+            errors.update(zip(self.failed, self.errors, strict=True))
+            self.failed = sorted(errors)
+            self.errors = [errors[number] for number in self.failed]
+
+    def add_ending(self, reason: str) -> None:
+        """Says why the task has failed without an exception. It replaces that attempt's note."""
+        ending = _described(JobFailed(self.id, reason))
+        is_noted = self.failed[-1:] == [self.attempts] and self.errors[-1][0] == ending[0]
+        self.errors = [*(self.errors[:-1] if is_noted else self.errors), ending]
 
     def result(self, backend: str, value: Any = None) -> base.TaskResult[Any]:
         """The record in Django's form."""
@@ -197,7 +242,7 @@ class Record:
                 for path, text in self.errors
             ],
             # Django counts the attempts by the length of this list.
-            worker_ids=["unknown"] * (self.attempts - len(self.workers)) + self.workers,
+            worker_ids=[UNKNOWN] * (self.attempts - len(self.workers)) + self.workers,
         )
         object.__setattr__(result, "_return_value", value)
         return result

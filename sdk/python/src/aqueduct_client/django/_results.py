@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 
 from .. import _status
 from .._client import Client
-from .._errors import AqueductError, JobFailed, OutcomeUnknown
+from .._errors import AqueductError, OutcomeUnknown
 from .._events import Event, NewEvent, encode
 from .._nodes import Cause, Failure
 from .._publisher import ONE
@@ -94,6 +94,7 @@ class Results:
         has_ended = status.phase in IS_ACKED
         if (wait or has_ended) and not (status.result and _has_returned(record)):
             record = self.read(id) or record
+        record.add_history([of for of in status.history if of.proxy == PROXY])
         if not has_ended:
             record.status = "RUNNING" if status.phase == "running" else "READY"
             record.finished_at = None
@@ -102,7 +103,9 @@ class Results:
             return None  # a worker of release 0.4.0 has written it, and its value has expired
         if record.finished_at is None and status.ended_at:
             record.finished_at = status.ended_at.timestamp()
-        ending = Ending(IS_ACKED[status.phase], status.reason or GONE)
+        ending = Ending(
+            IS_ACKED[status.phase], GONE if status.phase == "unknown" else status.reason or GONE
+        )
         return record, _conclude(record, status.result, ending)
 
     def _ask(self, record: Record, results: str | None, wait: float) -> _status.Status | None:
@@ -192,7 +195,7 @@ def _conclude(record: Record, outcome: Event | None, ending: Ending | None) -> A
             return _succeed(record, record.returned[0] if record.returned else NotStored)
         reason = ending.reason
     if record.status != "FAILED":
-        record.add_error(JobFailed(record.id, str(reason)))
+        record.add_ending(str(reason))
     record.status = "FAILED"
     return None
 

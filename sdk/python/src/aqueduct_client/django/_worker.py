@@ -212,7 +212,7 @@ class Worker:
         if isinstance(error, Snooze):
             record.snooze()
             return
-        record.add_error(error)
+        record.add_error(error, failures)
         limit = int(self._options.qos(record.queue)["max_deliveries"] or 0)
         if isinstance(error, GiveUp) or 0 < limit <= failures:
             record.finish("FAILED")

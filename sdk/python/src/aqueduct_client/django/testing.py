@@ -14,15 +14,17 @@ __all__ = ["in_memory"]
 
 # Other properties, such as a rate limit, need a cluster.
 PROPERTIES = ("max_deliveries", "redelivery_delay", "redelivery_delay_max", "order_policy")
+CHANNEL_PROPERTIES = ("job_history", "retention")
 
 
 def _with_client(entry: dict[str, Any], client: MemoryClient) -> dict[str, Any]:
     options = entry.get("OPTIONS", {})
-    qos = {
-        queue: {name: given[name] for name in PROPERTIES if name in given}
-        for queue, given in options.get("QOS", {}).items()
-    }
-    options = {**options, "CLIENT": client, "QOS": qos}
+    options = {**options, "CLIENT": client}
+    for option, names in [("QOS", PROPERTIES), ("CHANNEL_QOS", CHANNEL_PROPERTIES)]:
+        options[option] = {
+            queue: {name: given[name] for name in names if name in given}
+            for queue, given in options.get(option, {}).items()
+        }
     # No send fails in memory, and a test may have no database.
     options["OUTBOX"] = False
     return {**entry, "OPTIONS": options}
