@@ -110,6 +110,21 @@ func TestAJobThatPublishesUnderTheIDOfAnotherEventIsGivenUp(t *testing.T) {
 	equal(t, len(r.history(mails)), 1)
 }
 
+func TestAKeyWaitsForItsRateAndHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
+	r := connect(t)
+	q := queueOf[string](r, QoS{"rate_limit_per_key": "120/min"})
+	for _, key := range []string{"a", "a", "b"} {
+		must(q.Enqueue(r.ctx, key, &PublishOptions{Key: key}))
+	}
+	done := make(chan string, 3)
+	work(r, q, nil, func(_ context.Context, job *Job[string]) error {
+		done <- job.Data
+		return nil
+	})
+	equal(t, receive(t, done)+receive(t, done)+receive(t, done), "aba")
+}
+
 func TestAQueueThatKeepsAnOrderHasNoLimitOfAttempts(t *testing.T) {
 	t.Parallel()
 	for _, isNew := range []bool{true, false} {

@@ -332,6 +332,7 @@ impl StateView for MachinePair<'_> {
         }
         Some(ProxyView {
             channel: proxy.channel(),
+            first_id: proxy.first_id(),
             revision: proxy.revision(),
             service,
             is_suspended: proxy.is_delivery_suspended(),

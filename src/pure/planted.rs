@@ -350,6 +350,18 @@ bugs! {
     KeysIgnored, "keys-ignored", Test("dispatch::tests::property::follows_the_rules"),
         "Consumers take events in their order, so those of one key are in order, too.",
         "one event of a key is out at a time";
+    RestEndsWithEvents, "rest-ends-with-events", Test("dispatch::tests::key_rates::a_trickle_is_limited_too"),
+        "A key without events needs no state, so its rest is forgotten too.",
+        "two deliveries of a key are one interval apart";
+    RebuildEndsRests, "rebuild-ends-rests", Test("dispatch::tests::key_rates::rests_outlast_a_rebuild"),
+        "The state of the keys follows from the window, so a rebuild begins with nothing.",
+        "two deliveries of a key are one interval apart";
+    BatchIgnoresRest, "batch-ignores-rest", Test("dispatch::tests::key_rates::a_batch_has_one_event_of_a_key"),
+        "A key that was open for the first event of a batch is open for the others.",
+        "two deliveries of a key are one interval apart";
+    RetryStaysParked, "retry-stays-parked", Test("dispatch::tests::key_rates::a_retry_waits_for_the_rate_and_then_goes_first"),
+        "The end of a rest opens the key, and that is all that its events wait for.",
+        "a key with a backlog is served after its rest";
     HolderIgnored, "holder-ignored", Simulation,
         "An exclusive proxy gives events to whoever of its consumers wants some.",
         "one consumer holds an exclusive proxy";

@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 use crate::http::client::Http;
 use crate::support::{Cluster, cluster};
 
-async fn sqs(http: &Http, action: &str, body: Value) -> Value {
+pub async fn sqs(http: &Http, action: &str, body: Value) -> Value {
     let target = format!("AmazonSQS.{action}");
     http.header("x-amz-target", &target).json("POST", "/", body).await.json(200)
 }
 
 /// Creates a queue with the messages a1 to a5 and b1. The letter is the group.
-async fn fill(http: &Http, queue: &str) {
+pub async fn fill(http: &Http, queue: &str) {
     let mut attributes = json!({"VisibilityTimeout": "600"});
     if queue.ends_with(".fifo") {
         attributes["FifoQueue"] = json!("true");
@@ -24,7 +24,7 @@ async fn fill(http: &Http, queue: &str) {
 }
 
 /// Receives up to `max` messages, checks their bodies, and returns their receipts.
-async fn expect(http: &Http, queue: &str, max: u32, bodies: &[&str]) -> Vec<Value> {
+pub async fn expect(http: &Http, queue: &str, max: u32, bodies: &[&str]) -> Vec<Value> {
     let request = json!({"QueueUrl": queue, "MaxNumberOfMessages": max, "WaitTimeSeconds": 20});
     let answer = sqs(http, "ReceiveMessage", request).await;
     let messages = answer["Messages"].as_array().expect("messages");

@@ -62,6 +62,7 @@ mod interrupt;
 mod job_faults;
 mod job_lists;
 mod job_status;
+mod key_rates;
 mod keys;
 mod large_requests;
 mod leases;

@@ -123,6 +123,19 @@ browserTest("a job that runs again has no progress until it reports one", async 
   await until(() => bar.getAttribute("aria-valuenow"), "10");
 });
 
+browserTest("a rate for each key is set in the form, and named when a job waits for it", async (open) => {
+  const proxy = await queue("rated", ["one", "two"], { partitionkey: "tenant" });
+  const tab = await open("channels/rated/qos");
+  await tab.row("rate_limit_per_key").getByRole("button", { name: "Edit", exact: true }).click();
+  await tab.answer("Save", { Value: "1/min" });
+  await tab.row("rate_limit_per_key").getByText("1/m", { exact: true }).waitFor();
+  await pull(proxy);
+  await tab.open(proxy);
+  await tab.page.getByText(/1 waiting for their key's rate/).waitFor();
+  await api("POST", `${proxy}/jobs/cancel`, { seqs: [1] });
+  await tab.page.locator('[data-key="trouble"]').getByText(/waits for its key's rate/).waitFor();
+});
+
 browserTest("the reason why nothing runs stands above the jobs", async (open) => {
   const proxy = await queue("idle", ["one"]);
   const tab = await open(proxy);

@@ -1,7 +1,7 @@
 //! Effective QoS: the typed settings of a channel, proxy or lane after inheritance and defaults.
 
 use super::qos::{Qos, QosKey, QosSetting};
-use super::{OnFilterError, RedeliveryDelays, Timestamp, limits};
+use super::{KeyRate, OnFilterError, RedeliveryDelays, Timestamp, limits};
 
 /// The order in which a proxy delivers its events (`order_policy`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -56,6 +56,8 @@ pub struct ProxyQos {
     pub fair_by_key: bool,
     /// The most unsettled deliveries of one key; 0 means no limit.
     pub max_in_flight_per_key: u32,
+    /// The limit on the deliveries of each key. With one, keys take turns too.
+    pub key_rate: KeyRate,
     /// Which event is discarded beyond `max_events`.
     pub discard: Discard,
     /// The limit on unsettled events; 0 means no limit.
@@ -134,6 +136,8 @@ impl ProxyQos {
             by_key: value(QosKey::ORDER_BY_KEY) != 0,
             fair_by_key: value(QosKey::FAIR_BY_KEY) != 0,
             max_in_flight_per_key: value(QosKey::MAX_IN_FLIGHT_PER_KEY).unsigned_abs() as u32,
+            key_rate: KeyRate::of_number(value(QosKey::RATE_LIMIT_PER_KEY))
+                .unwrap_or(KeyRate::NONE),
             discard: discard(value(QosKey::DISCARD_POLICY)),
             max_events: value(QosKey::MAX_EVENTS_PER_CONSUMER).unsigned_abs(),
             timeout_ms: timeout.unsigned_abs(),

@@ -28,6 +28,7 @@ mod id;
 mod identity;
 mod job;
 mod json_size;
+mod key_rate;
 mod lease;
 pub mod limits;
 mod member_cluster;
@@ -81,6 +82,7 @@ pub use identity::Identity;
 pub use job::{
     EventIdentity, JobPage, JobQuery, JobReport, JobState, ProxyActivity, ProxyCondition,
 };
+pub use key_rate::KeyRate;
 pub use lease::Lease;
 pub use member_cluster::{
     ChannelPattern, ChannelPatternError, ChannelSet, MemberCluster, TokenDigest,

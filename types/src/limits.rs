@@ -146,7 +146,14 @@ pub const OWN_PROXY_IDLE_MS: u64 = 300_000;
 pub const HOLDER_RETURN_MS: u64 = 2_000;
 /// Keys with waiting events among which a proxy with `fair_by_key` chooses. At the limit it reads
 /// no further ahead, until the events of some key are delivered.
-pub const WAITING_FOR_KEYS_MAX: usize = 65_536;
+pub const WAITING_FOR_KEYS_MAX: usize = 262_144;
+/// The shortest time between two deliveries of a key that `rate_limit_per_key` can ask for.
+pub const KEY_INTERVAL_MS_MIN: u64 = 10;
+/// The longest time between two deliveries of a key that `rate_limit_per_key` can ask for.
+pub const KEY_INTERVAL_MS_MAX: u64 = 60_000;
+/// Keys that a proxy with `rate_limit_per_key` serves within one interval. At the limit it delivers
+/// nothing until the interval of some key has passed.
+pub const RESTING_KEYS_MAX: usize = 262_144;
 /// A plain subscriber that reconnects is sent the delayed events whose start time passed at most
 /// this long ago, and those among the last [`HISTORY_EVENTS`].
 pub const RESUME_STARTS_MS: u64 = 60_000;

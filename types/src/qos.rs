@@ -23,7 +23,7 @@ pub use self::error::SettingError;
 pub use self::property::{Property, QosChange};
 pub use self::table::{Definition, QosKey};
 pub use self::values::{PropertyValue, PropertyValues, QosSource, QosValues};
-use super::{Name, RedeliveryDelays, parse};
+use super::{KeyRate, Name, RedeliveryDelays, parse};
 
 /// A level at which a QoS property can be set. Lower levels inherit from higher ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -62,6 +62,8 @@ pub enum Domain {
     Word(&'static [&'static str]),
     /// A list of delays, represented by [`RedeliveryDelays::number`].
     Backoff,
+    /// A number of deliveries in a period, such as `30/m`. [`QosKey::parse_value`] gives its value.
+    KeyRate,
 }
 
 impl fmt::Display for Level {
@@ -91,6 +93,7 @@ impl fmt::Display for Domain {
             &table::CHANNEL_NAMES => f.write_str("a channel's name"),
             Domain::Word(words) => f.write_str(&words.join(", ")),
             Domain::Backoff => f.write_str(RedeliveryDelays::ALLOWED),
+            Domain::KeyRate => f.write_str(KeyRate::ALLOWED),
         }
     }
 }
@@ -103,6 +106,7 @@ impl Domain {
             Domain::Flag => value == 0 || value == 1,
             Domain::Word(words) => usize::try_from(value).is_ok_and(|place| place < words.len()),
             Domain::Backoff => RedeliveryDelays::of_number(value).is_some(),
+            Domain::KeyRate => KeyRate::of_number(value).is_some(),
         }
     }
 
@@ -118,6 +122,7 @@ impl Domain {
             Domain::Backoff => {
                 RedeliveryDelays::of_number(value).unwrap_or(RedeliveryDelays::NONE).to_string()
             }
+            Domain::KeyRate => KeyRate::of_number(value).unwrap_or(KeyRate::NONE).to_string(),
         }
     }
 
@@ -126,7 +131,7 @@ impl Domain {
         match self {
             Domain::Number { unit, .. } => unit,
             Domain::Backoff => "ms",
-            Domain::Flag | Domain::Word(_) => "",
+            Domain::Flag | Domain::Word(_) | Domain::KeyRate => "",
         }
     }
 
@@ -144,6 +149,7 @@ impl Domain {
                 words.iter().position(is_spelled).map(|place| place as i64)
             }
             Domain::Backoff => text.parse().ok().map(RedeliveryDelays::number),
+            Domain::KeyRate => text.parse().ok().map(KeyRate::number),
         }
     }
 }

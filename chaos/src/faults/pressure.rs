@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use aqueduct::client::{Client, LaneChoice, Options, Publisher};
+use aqueduct::client::{Client, LaneChoice, Options, Publisher, SubscribeOptions};
 use aqueduct::types::{Event, Name};
 use aqueduct::unstable::env::TokioRuntime;
 use serde::{Deserialize, Serialize};
@@ -34,12 +34,13 @@ const MEASURED: Duration = Duration::from_secs(30);
 const FREQUENT_ERASURE: &str = "erase_within = \"20s\"\n";
 /// One in so many jobs of a backlog becomes a dead letter, so that each page has a survivor.
 const LETTER_ONE_IN: usize = 1000;
+const BACKLOG_KEYS: u32 = 100_000;
 
 /// What fills the nodes, and how it goes away.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "of", rename_all = "snake_case")]
 pub enum Pressure {
-    /// It is purged. The cluster is idle afterwards, while erasure is often due.
+    /// Its keys have a rate, and a worker holds some jobs. It is purged. The cluster is idle afterwards, while erasure is often due.
     Backlog,
     /// It has an index of keys, and its channel is removed. The cluster is idle before that, while it is full.
     History,
@@ -80,7 +81,10 @@ impl Pressure {
         run(testbed, &format!("channel create {channel} --qos {qos}")).await?;
         let proxy = format!("proxy create {channel} {channel}-workers");
         match self {
-            Pressure::Backlog | Pressure::LargeEvents => run(testbed, &proxy).await,
+            Pressure::Backlog => {
+                run(testbed, &format!("{proxy} --qos rate_limit_per_key=30/m")).await
+            }
+            Pressure::LargeEvents => run(testbed, &proxy).await,
             Pressure::DeadLetters => run(testbed, &format!("{proxy} --filter data.total>1")).await,
             Pressure::History | Pressure::Ids | Pressure::Unconsumed => Ok(()),
         }
@@ -100,6 +104,7 @@ impl Pressure {
             let event = Event::of_body(vec![b'x'; size]);
             let event = match self {
                 Pressure::Ids => event.with_id(fastrand::u64(..)),
+                Pressure::Backlog => event.with_key(fastrand::u32(..BACKLOG_KEYS)),
                 Pressure::History => event.with_key(fastrand::u16(..)),
                 Pressure::DeadLetters => {
                     Event::of_body(format!(r#"{{"total":"{}"}}"#, "x".repeat(size)))
@@ -119,9 +124,17 @@ impl Pressure {
             self.create(testbed, channel).await?;
             lanes.push(client.publisher(Name::new(*channel)?, LaneChoice::Fresh).await?);
         }
+        let mut worker = None;
+        if self == Pressure::Backlog {
+            let proxy = SubscribeOptions::durable(Name::new("backlog-workers")?);
+            worker = Some(client.puller(Name::new("backlog")?, proxy).await?);
+        }
         let deadline = Instant::now() + FULL_WITHIN;
         for lane in lanes.iter().cycle().take_while(|_| Instant::now() < deadline) {
             let _ = timeout(BURST_WITHIN, self.burst(lane)).await;
+            if let Some(worker) = &mut worker {
+                let _ = timeout(BURST_WITHIN, worker.fetch(20, Duration::from_millis(100))).await;
+            }
             let error =
                 publish_survivor(testbed, REFUSED_FOR).await.err().map(|error| error.to_string());
             if error

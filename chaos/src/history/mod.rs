@@ -170,6 +170,19 @@ pub enum What {
         seq: u64,
         is_done: bool,
     },
+    /// A job with a key was accepted.
+    KeyJobPublished {
+        key: String,
+        seq: u64,
+    },
+    /// A proxy with `rate_limit_per_key` has answered a pull that was sent `took_us` ago, perhaps with nothing.
+    RatedPull {
+        consumer: String,
+        jobs: Vec<(String, u64)>,
+        took_us: u64,
+        interval_us: u64,
+        is_ordered: bool,
+    },
     /// A client of a consumer has a connection again, after so long without one.
     Reconnected {
         consumer: String,

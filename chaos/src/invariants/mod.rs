@@ -27,6 +27,7 @@ mod filter_exact;
 mod idle_is_cheap;
 mod judged_rightly;
 mod keeps_pace;
+mod key_rate_kept;
 mod key_rules_kept;
 mod lane_once;
 mod leader_stays;
@@ -130,6 +131,7 @@ pub fn all(rules: &Rules) -> Vec<Box<dyn Invariant>> {
         Box::new(ack_settled::AckSettled::new(rules)),
         Box::new(duplicates_justified::DuplicatesJustified::new(rules)),
         Box::new(lease_kept::LeaseKept::new(rules)),
+        Box::new(key_rate_kept::KeyRateKept::default()),
         Box::new(key_rules_kept::KeyRulesKept::default()),
         Box::new(order_at_dequeue::OrderAtDequeue::default()),
         Box::new(within_its_time::WithinItsTime::new(rules)),

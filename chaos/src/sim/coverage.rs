@@ -83,6 +83,7 @@ const MUST_HAPPEN: &[&str] = &[
     "records_judged",
     "key_jobs_side_by_side",
     "key_jobs_batched",
+    "key_jobs_paced",
     "start_delays",
     "letters_diverted",
     "dues_not_early",

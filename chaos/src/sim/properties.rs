@@ -50,7 +50,11 @@ pub fn add_properties(mut plan: Plan) -> Plan {
     }
     plan.properties.unique = SubjectMode::of_seed(plan.seed, 5, 4);
     if plan.seed % 5 == 1 {
-        plan.load.keys = Some(KeysSpec { fair: rng.u8(..4) > 0, limit: rng.u32(2..4) });
+        plan.load.keys = Some(KeysSpec {
+            fair: rng.u8(..4) > 0,
+            limit: rng.u32(2..4),
+            per_second: Some(*pick(rng, &[5, 8])),
+        });
     }
     plan
 }

@@ -1,5 +1,6 @@
 //! Jobs with keys, on a channel of their own: one proxy limits each key, one orders it, and one gives it
-//! out in batches. The workers commit their leases, so the rules hold through every crash.
+//! out in batches. The workers commit their leases, so the rules hold through every crash. Two more proxies
+//! give each key a rate.
 
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ pub const CHANNEL: &str = "keys";
 const LIMITED: &str = "keys-limited";
 const ORDERED: &str = "keys-ordered";
 const BATCHED: &str = "keys-batched";
+const RATED: &str = "keys-rated";
+const RATED_BATCHES: &str = "keys-rated-batches";
 const LEASE_MS: u64 = 8_000;
 /// For this long a lease runs even if the clock of the next leader is 5.3 s ahead.
 const CERTAIN_MS: u64 = 2_500;
@@ -33,24 +36,34 @@ pub struct KeysSpec {
     pub fair: bool,
     /// The `max_in_flight_per_key` of the proxy that has no order.
     pub limit: u32,
+    /// The `rate_limit_per_key` of two further proxies, if they exist.
+    #[serde(default)]
+    pub per_second: Option<u32>,
 }
 
 impl KeysSpec {
-    pub(super) fn consumers(self) -> [ConsumerSpec; 3] {
-        [LIMITED, ORDERED, BATCHED].map(|name| {
+    pub(super) fn consumers(self) -> Vec<ConsumerSpec> {
+        let consumer = |name, rate: Option<u32>| {
             let rule = match name {
                 LIMITED => ("max_in_flight_per_key".into(), self.limit.to_string()),
-                _ => ("order_by_key".into(), true.to_string()),
+                _ => ("order_by_key".into(), (name != RATED).to_string()),
             };
+            let fair = ("fair_by_key".into(), self.fair.to_string());
+            let rate = rate.map(|count| ("rate_limit_per_key".into(), format!("{count}/s")));
             ConsumerSpec {
                 channel: CHANNEL.into(),
                 mode: Mode::Pull,
                 clients: 3,
                 ack_wait_ms: LEASE_MS,
-                qos: [rule, ("fair_by_key".into(), self.fair.to_string())].into(),
+                qos: [rule, fair].into_iter().chain(rate).collect(),
                 ..ConsumerSpec::new(name)
             }
-        })
+        };
+        let mut all = Vec::from([LIMITED, ORDERED, BATCHED].map(|name| consumer(name, None)));
+        if self.per_second.is_some() {
+            all.extend([RATED, RATED_BATCHES].map(|name| consumer(name, self.per_second)));
+        }
+        all
     }
 }
 
@@ -74,7 +87,8 @@ async fn publish<N: Net, E: Runtime>(actor: &mut Actor<N, E>, client: &Client) -
     let publisher = client.publisher(Name::new(CHANNEL)?, PublishOptions::default()).await?;
     while actor.pause(Duration::from_millis(150), LoadPhase::Quiet).await {
         let key = ["busy", "busy", "busy", "a", "b"][actor.rng.usize(..5)];
-        publisher.publish(&Event::of_body(key).with_key(key)).await?;
+        let seq = publisher.publish(&Event::of_body(key).with_key(key)).await?.seq;
+        actor.record(What::KeyJobPublished { key: key.into(), seq });
     }
     Ok(())
 }
@@ -106,7 +120,9 @@ async fn take_jobs<N: Net, E: Runtime>(
 ) -> Result<()> {
     let options = SubscribeOptions::durable(Name::new(proxy)?);
     let mut puller = client.puller(Name::new(CHANNEL)?, options).await?;
-    let rule = if proxy == BATCHED { LeaseRule::Strict } else { LeaseRule::Native };
+    let takes_batches = [BATCHED, RATED_BATCHES].contains(&proxy);
+    let per_second = spec.per_second.filter(|_| [RATED, RATED_BATCHES].contains(&proxy));
+    let rule = if takes_batches { LeaseRule::Strict } else { LeaseRule::Native };
     puller.name_pulls(None, None, rule);
     let limit = match proxy {
         LIMITED => spec.limit,
@@ -116,23 +132,34 @@ async fn take_jobs<N: Net, E: Runtime>(
     loop {
         let asked = actor.now();
         let batch = puller.fetch_with(3, PULL_WAIT, LeaseTerms::default().commit(true)).await?;
-        if batch.is_empty() {
-            continue;
-        }
         let jobs = batch
             .iter()
             .map(|job| (String::from_utf8_lossy(&job.event.body()).into_owned(), job.seq));
+        if let Some(count) = per_second {
+            actor.record(What::RatedPull {
+                consumer: proxy.into(),
+                jobs: jobs.clone().collect(),
+                took_us: actor.now().saturating_sub(asked).as_micros() as u64,
+                interval_us: 1_000_000 / u64::from(count),
+                is_ordered: takes_batches,
+            });
+        }
+        if batch.is_empty() {
+            continue;
+        }
         actor.record(What::KeysTaken {
             consumer: proxy.into(),
             jobs: jobs.collect(),
             limit,
-            is_ordered: proxy != LIMITED,
+            is_ordered: ![LIMITED, RATED].contains(&proxy),
             leased_ms: CERTAIN_MS
                 .saturating_sub(actor.now().saturating_sub(asked).as_millis() as u64),
         });
         for job in &batch {
             let token = puller.token(job).context("a job has no token")?;
-            let work = Duration::from_millis(actor.rng.u64(..1_000));
+            // Where keys have a rate, it must be what they wait for.
+            let work_ms_max = if per_second.is_some() { 50 } else { 1_000 };
+            let work = Duration::from_millis(actor.rng.u64(..work_ms_max));
             let is_done = !actor.pause(work, LoadPhase::Quiet).await || actor.rng.u8(..5) > 0;
             let delay_ms = 300 * actor.rng.u64(..2);
             let verdict = if is_done { Verdict::Ack } else { Verdict::Nack { delay_ms } };

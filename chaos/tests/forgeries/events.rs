@@ -188,6 +188,18 @@ pub const FORGERIES: &[Forgery] = &[
         forge: start_a_job_twice,
     },
     Forgery {
+        invariant: "key-rate-kept",
+        run: "sim-rates",
+        says: "apart",
+        forge: deliver_two_jobs_of_a_key_at_once,
+    },
+    Forgery {
+        invariant: "key-rate-kept",
+        run: "sim-rates",
+        says: "held back",
+        forge: answer_all_pulls_with_nothing,
+    },
+    Forgery {
         invariant: "key-rules-kept",
         run: "sim-keys",
         says: "is done",
@@ -425,6 +437,22 @@ fn start_a_job_twice(run: &mut History) -> Option<()> {
     let Leased { delivery, .. } = &mut job.what else { return None };
     *delivery += 1;
     run.insert(Record { by: "another".into(), ..job });
+    Some(())
+}
+
+fn deliver_two_jobs_of_a_key_at_once(run: &mut History) -> Option<()> {
+    last!(run, RatedPull { jobs, took_us, interval_us, .. } if !jobs.is_empty() && *took_us < *interval_us / 2 => {
+        jobs.push((jobs[0].0.clone(), jobs[0].1 + 1));
+    })
+}
+
+fn answer_all_pulls_with_nothing(run: &mut History) -> Option<()> {
+    for record in &mut run.records {
+        if let RatedPull { jobs, took_us, interval_us, .. } = &mut record.what {
+            jobs.clear();
+            *took_us = 2 * *interval_us;
+        }
+    }
     Some(())
 }
 

@@ -31,6 +31,17 @@ def test_jobs_run_in_the_thread_of_the_test_without_waiting() -> None:
     assert client.dead_letters("default") == [(client.events("default")[0], "p", reason)]
 
 
+def test_the_clock_skips_the_intervals_of_a_key() -> None:
+    client = MemoryClient()
+    queue = client.queue("calls", qos={"rate_limit_per_key": "1/min"})
+    for _ in range(3):
+        queue.enqueue(0, key="a")
+    queue.work(lambda _: None, until_empty=True)
+    queue.enqueue(0)
+    first, *_, last = client.events("calls")
+    assert (last.accepted_at - first.accepted_at).seconds // 60 == 2
+
+
 def test_a_job_that_fails_for_ever_ends_the_worker() -> None:
     client = MemoryClient()
     client.ensure_proxy("default", "p", qos={"order_by_key": True})

@@ -173,6 +173,18 @@ def test_a_worker_gets_its_order_although_a_publisher_has_created_the_queue(
     either.ensure_proxy(name, "workers", qos={"order_by_key": True})
 
 
+def test_a_key_waits_for_its_rate_and_holds_up_no_other(either: Client, name: str) -> None:
+    queue = either.queue(name, qos={"rate_limit_per_key": "120/min"})
+    for key in "aab":
+        queue.enqueue(key, key=key)
+    done: list[str] = []
+    queue.work(lambda job: done.append(job.data), until_empty=True)
+    assert done == ["a", "b", "a"]
+    either.ensure_proxy(name, "workers", qos={"rate_limit_per_key": "120/m"})
+    with pytest.raises(AqueductError, match="between 1/m and 100/s"):
+        either.ensure_proxy(name, "slow", qos={"rate_limit_per_key": "10/h"})
+
+
 def test_a_property_that_cannot_be_set_raises(cluster: Cluster, client: Client, name: str) -> None:
     client.queue(name).ensure()
     with cluster.user(publish=[name]) as user, pytest.raises(AqueductError, match="manage"):

@@ -6,6 +6,7 @@ import {
   backOffMs,
   bodyOf,
   withDefaults,
+  keyIntervalMs,
   lack,
   matchesType,
   readTime,
@@ -157,6 +158,8 @@ export class MemoryProxy {
   /** By sequence. */
   readonly #entries = new Map<number, Entry>();
   #pending: Entry[] = [];
+  /** When each key last had a delivery under `rate_limit_per_key`. */
+  readonly #servedAt = new Map<unknown, number>();
 
   constructor(
     readonly name: string,
@@ -219,6 +222,12 @@ export class MemoryProxy {
     );
   }
 
+  /** When both an event and the rate of its key allow a delivery. */
+  dueAt({ dueAt, event }: Entry): number {
+    const servedAt = this.#servedAt.get(event.partitionkey);
+    return servedAt === undefined ? dueAt : Math.max(dueAt, servedAt + keyIntervalMs(this.properties));
+  }
+
   /** What has become of an event, if the proxy has taken it. */
   explain(seq: number): { state: string; reason: string } | undefined {
     this.pending();
@@ -238,25 +247,30 @@ export class MemoryProxy {
   /** Leases the next events that are due. */
   pull(max: number, worker?: string): Pulled[] {
     const time = this.channel.clock();
-    return this.unblocked(time)
-      .filter(({ dueAt }) => dueAt <= time)
-      .slice(0, max)
-      .map((entry) => {
-        entry.state = "in_flight";
-        entry.deliveries++;
-        entry.attempts++;
-        entry.lease = { started: this.#date(), worker: worker ?? null };
-        const { seq, event, accepted_us, deliveries: delivery } = entry;
-        return {
-          seq,
-          event,
-          accepted_us,
-          token: String(seq),
-          delivery,
-          maybe_redelivered: delivery > 1,
-          body_base64: bodyOf(event).toString("base64"),
-        };
-      });
+    const hasRate = keyIntervalMs(this.properties) > 0;
+    const taken: Entry[] = [];
+    for (const entry of this.unblocked(time)) {
+      if (taken.length === max) break;
+      if (this.dueAt(entry) > time) continue;
+      if (hasRate && entry.event.partitionkey) this.#servedAt.set(entry.event.partitionkey, time);
+      taken.push(entry);
+    }
+    return taken.map((entry) => {
+      entry.state = "in_flight";
+      entry.deliveries++;
+      entry.attempts++;
+      entry.lease = { started: this.#date(), worker: worker ?? null };
+      const { seq, event, accepted_us, deliveries: delivery } = entry;
+      return {
+        seq,
+        event,
+        accepted_us,
+        token: String(seq),
+        delivery,
+        maybe_redelivered: delivery > 1,
+        body_base64: bodyOf(event).toString("base64"),
+      };
+    });
   }
 
   /** Of the jobs with this id, the one with this sequence, or else a pending one, or else the latest. */

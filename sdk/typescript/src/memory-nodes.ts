@@ -87,7 +87,8 @@ export class MemoryNodes extends Nodes {
 
   override skipDelay(paths: string[]): boolean {
     const [next] = paths
-      .flatMap((path) => this.#proxies.get(path)?.unblocked() ?? [])
+      .flatMap((path) => this.#proxies.get(path) ?? [])
+      .flatMap((proxy) => proxy.unblocked().map((entry) => ({ ...entry, dueAt: proxy.dueAt(entry) })))
       .sort((a, b) => a.dueAt - b.dueAt);
     if (!next) return false;
     this.aheadMs += Math.max(Math.min(next.dueAt, next.expiresAt) - this.#clock(), 0);

@@ -30,6 +30,7 @@ const DEFAULTS = {
   redelivery_delay_max: 3_600_000,
   order_policy: "any",
   order_by_key: false,
+  rate_limit_per_key: "0",
 };
 
 export type Properties = typeof DEFAULTS;
@@ -78,6 +79,7 @@ const READERS: { [Name in keyof Properties]: (text: string) => Properties[Name] 
   redelivery_delay_max: (text) => readTime(text, 7 * DAY_MS),
   order_policy: (text) => (["any", "fifo", "priority"].includes(text) ? text : lack(`the order '${text}'`)),
   order_by_key: readBoolean,
+  rate_limit_per_key: readKeyRate,
 };
 
 /** Refuses a request as a node would. */
@@ -99,6 +101,28 @@ export function readTime(text: string, maxMs: number): number | undefined {
   const [, count, unit = "ms"] = /^(\d+(?:\.\d+)?) ?(ms|s|m|h|d)?$/.exec(text) ?? [];
   const ms = Number(count) * UNITS_MS[unit];
   return ms <= maxMs ? ms : undefined;
+}
+
+function countAndPeriod(rate: string): [number, number] {
+  const [, count, times, unit = "s"] =
+    /^(\d+)(?:\/(\d*)(ms|s|m|h|d))?$/.exec(rate.replace(/min$/, "m")) ?? lack(`the rate '${rate}'`);
+  return [Number(count), Number(times || 1) * UNITS_MS[unit]];
+}
+
+/** Gives a rate as a node reports it. */
+function readKeyRate(text: string): string {
+  if (text === "0" || text === "off") return "0";
+  const [count, periodMs] = countAndPeriod(text);
+  if (!(periodMs / count >= 10 && periodMs / count <= UNITS_MS.m))
+    refuse(400, "invalid_qos", `rate_limit_per_key cannot be '${text}'; allowed: 0, or a rate between 1/m and 100/s`);
+  const [unit, ms] = Object.entries(UNITS_MS).findLast(([, ms]) => periodMs % ms === 0) ?? ["ms", 1];
+  return `${count}/${periodMs === ms ? "" : periodMs / ms}${unit}`;
+}
+
+/** The least time between two deliveries of a key. */
+export function keyIntervalMs({ rate_limit_per_key }: Properties): number {
+  const [count, periodMs] = countAndPeriod(rate_limit_per_key);
+  return count && periodMs / count;
 }
 
 /** Reads the properties of a channel or a proxy. */

@@ -196,6 +196,18 @@ testBoth("a middleware that does not await the handler loses no failure", async 
   await assert.rejects(client.result(results, job), { reason: /why/ });
 });
 
+testBoth("a key waits for its rate and holds up no other", async ({ client }) => {
+  const name = `c${randomUUID()}`;
+  const queue = client.queue(name, { qos: { rate_limit_per_key: "120/min" } });
+  for (const key of "aab") await queue.enqueue(key, { key });
+  const done = [];
+  await queue.work(({ data }) => void done.push(data), { untilEmpty: true });
+  assert.deepEqual(done, ["a", "b", "a"]);
+  await client.ensureProxy(name, "workers", { qos: { rate_limit_per_key: "120/m" } });
+  const tooSlow = client.ensureProxy(name, "slow", { qos: { rate_limit_per_key: "10/h" } });
+  await assert.rejects(tooSlow, /between 1\/m and 100\/s/);
+});
+
 testBoth("priorities and keys decide the order", async ({ client, queue }) => {
   const channel = await queue({ order_policy: "priority", order_by_key: true });
   await client.publishBatch(channel, [

@@ -18,6 +18,7 @@ use super::leases::LeaseActions;
 use super::owner::Owner;
 use super::proxy::delays::Redelivery;
 use super::proxy::failures::FailureCounts;
+use super::proxy::key_rests::{KeyRests, LastRests};
 use super::proxy::queue::Queue;
 use super::proxy::serve::DispatchContext;
 use super::proxy::timers::ProxyTimers;
@@ -67,6 +68,7 @@ pub struct Dispatcher {
     pub(super) full_outputs: FullOutputs,
     pub(super) filter_work: FilterWork,
     pub(super) recent_work: RecentWork,
+    pub(super) last_rests: LastRests,
     pub(super) lease_actions: LeaseActions,
     pub(super) page_reads: Vec<PageRead>,
     /// Channels whose replicated state changed since their last refresh.
@@ -100,6 +102,7 @@ impl Dispatcher {
             full_outputs: FullOutputs::default(),
             filter_work: FilterWork::default(),
             recent_work: RecentWork::default(),
+            last_rests: LastRests::default(),
             lease_actions: LeaseActions::default(),
             page_reads: Vec::new(),
             stale: BTreeSet::new(),
@@ -186,6 +189,9 @@ impl Dispatcher {
             queue.records.has_earlier = records.is_some_and(|records| !records.is_empty());
             queue.seek_end = view.seek_end(proxy);
             queue.rate = view.rate_used(proxy).map(Rate::empty_at).unwrap_or_default();
+            if known.service.key_rate.is_set() {
+                queue.key_order.rests = KeyRests::of_all(self.last_rests.start_of(known.first_id));
+            }
             queue
         };
         let queue = self.queues.entry(proxy).or_insert_with(make);
@@ -676,6 +682,9 @@ impl Dispatcher {
             given = queue.serve(&context, turn, &mut self.consumers, out);
         }
         queue.key_order.refresh();
+        if let Some(start) = queue.key_order.rests.last_start() {
+            self.last_rests.note(queue.definition.first_id, start, now);
+        }
         queue.report_reads(&mut self.page_reads);
         self.filter_work.after_turn(view, queue, &mut index.filters, now);
         if given > 0 || queue.unproposed.has_acks() {

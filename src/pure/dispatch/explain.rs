@@ -4,7 +4,7 @@ use super::owner::Owner;
 use super::proxy::queue::Queue;
 use super::proxy::window::State;
 use super::{ConsumerKey, Dispatcher, StateView};
-use crate::types::{JobReport, ProxyActivity, ProxyId, Seq, Timestamp};
+use crate::types::{JobReport, OrderKey, ProxyActivity, ProxyId, Seq, Timestamp};
 
 /// What an event, or a whole proxy, waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +21,12 @@ pub enum Wait {
     KeyLimit(u32),
     /// So many events of its key wait for a redelivery, which is a key's share of `max_in_flight`.
     KeyRetries(u32),
+    /// Its key's `rate_limit_per_key`, until this time. A sealed event's key, and so the time, is not known.
+    KeyRate(Option<Timestamp>),
+    /// As many keys rest as a proxy can remember.
+    RestingKeys,
+    /// So many earlier events wait for their keys that the proxy looks no further.
+    KeySearch,
     /// The end of a redelivery delay.
     Delay(Timestamp),
     /// The end of the pause of this failed event, which stays in front on an exclusive proxy.
@@ -78,7 +84,7 @@ pub struct Explanation<C = String> {
     pub in_flight: u64,
     /// Those that wait for a redelivery delay.
     pub delayed: u64,
-    /// Those known to wait for an earlier event of their key.
+    /// Those known to wait for an earlier event of their key, or for its rate.
     pub waiting_for_key: u64,
     /// Those whose start time has not come.
     pub unstarted: u64,
@@ -220,10 +226,22 @@ impl Queue {
             self.attached.is_empty().then(|| self.wait_for_worker()),
             (self.is_halted() || self.receivers().next().is_none()).then_some(Wait::Holder),
             (!has_demand).then_some(Wait::Demand),
+            self.key_order.rests.is_full().then_some(Wait::RestingKeys),
             self.rate.next_due().map(|_| Wait::RateLimit(service.rate, service.rate_period_ms)),
             self.pacing.next_due().map(Wait::Pacing),
+            (self.key_order.is_full() && !self.key_order.has_open_key()).then_some(Wait::KeySearch),
         ];
         obstacles.into_iter().flatten().next()
+    }
+
+    /// The wait of an event whose key rests. Without its `key`, that is known only if no key is open.
+    fn wait_for_rate(&self, seq: Seq, key: Option<OrderKey>, now: Timestamp) -> Option<Wait> {
+        let keys = &self.key_order;
+        let Some(key) = key else {
+            let rests = keys.waits(seq) && !keys.has_open_key() && !keys.rests.is_empty();
+            return rests.then_some(Wait::KeyRate(None));
+        };
+        self.rest_end(key).filter(|end| *end > now).map(|end| Wait::KeyRate(Some(end)))
     }
 
     /// The state of a pending event. Its own obstacles come before those of the proxy.
@@ -260,6 +278,8 @@ impl Queue {
             Some(Wait::InFlightLimit(_)) if entry.is_some() => Some(self.wait_for_worker()),
             other => other,
         };
+        let is_beyond_search =
+            self.key_order.is_full() && entry.is_none() && !self.key_order.waits(seq);
         let obstacles = [
             filter.filter(|f| f.is_stalled).map(|filter| Wait::Unreadable(filter.watermark)),
             self.definition.awaits_letter_room.then_some(Wait::LetterRoom),
@@ -267,7 +287,9 @@ impl Queue {
             start.filter(|start| *start > now).map(Wait::Start),
             delay.filter(|until| *until > now).map(Wait::Delay),
             key.and_then(|key| self.key_order.obstacle(seq, key, entry.is_some())),
-            blocked,
+            self.wait_for_rate(seq, key, now),
+            is_beyond_search.then_some(Wait::KeySearch),
+            blocked.filter(|wait| *wait != Wait::KeySearch),
         ];
         EventState::Waiting(obstacles.into_iter().flatten().next().unwrap_or(Wait::Turn))
     }

@@ -21,10 +21,18 @@ pub struct LeaseActions {
 }
 
 impl Dispatcher {
+    /// Says for how long a former leader may still deliver. Call it before [`Dispatcher::inherit`].
+    pub fn allow_for_overlap(&mut self, ms: u64) {
+        self.last_rests.overlap_ms = ms;
+    }
+
     /// Takes over the leases and rate limits of earlier leaders. Call it once, before any other input.
     pub fn inherit(&mut self, view: &impl StateView, now: Timestamp) {
         self.recent_work.began = now;
         for proxy in view.channels().into_iter().flat_map(|channel| view.proxies(channel)) {
+            if let Some(known) = view.proxy(proxy).filter(|known| known.service.key_rate.is_set()) {
+                self.last_rests.inherit(known.first_id, now);
+            }
             if view.proxy(proxy).is_some_and(|known| known.service.rate > 0)
                 && let Ok(queue) = self.queue(view, proxy)
             {

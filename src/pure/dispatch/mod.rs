@@ -25,6 +25,8 @@
 //! - A consumer gets no event beyond its end: see `proxy/ends.rs`.
 //! - A key at its limit blocks no other key. With `fair_by_key`, keys take turns within a rank: see
 //!   `proxy/key_order.rs`.
+//! - With `rate_limit_per_key`, two deliveries of a key are at least one interval apart: see
+//!   `proxy/key_rests.rs`.
 //! - An exclusive proxy delivers only to its committed holder, with the holder's fencing token. A
 //!   settlement made under an earlier token is never proposed under a later one.
 //! - After a poll that leaves no wake-up due, no event waits while an eligible consumer has demand

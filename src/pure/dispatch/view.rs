@@ -312,6 +312,8 @@ pub struct FilterView {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProxyView {
     pub channel: ChannelId,
+    /// The id that it was created with, which a seek keeps.
+    pub first_id: ProxyId,
     /// Rises with every change of the definition.
     pub revision: u64,
     /// Its effective QoS, with inherited values.

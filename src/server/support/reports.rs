@@ -106,7 +106,7 @@ impl PropertyDefinition {
         let (min, max, words) = match definition.domain {
             Domain::Number { min, max, .. } => (Some(min), Some(max), None),
             Domain::Word(words) => (None, None, Some(words.to_vec())),
-            Domain::Flag | Domain::Backoff => (None, None, None),
+            Domain::Flag | Domain::Backoff | Domain::KeyRate => (None, None, None),
         };
         PropertyDefinition {
             property,

@@ -50,6 +50,9 @@ fn the_page_of_limits_is_current() {
             CREDIT_BYTES_MAX,
             PATTERNS_MAX,
             WAITING_FOR_KEYS_MAX,
+            KEY_INTERVAL_MS_MIN,
+            KEY_INTERVAL_MS_MAX,
+            RESTING_KEYS_MAX,
             JOBS_PER_REQUEST_MAX,
             DEAD_LETTER_REASON_BYTES_MAX
         ]

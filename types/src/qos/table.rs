@@ -208,4 +208,6 @@ table! {
         "whether a key's events may be erased in spite of deletion_protection and loss_protection";
     MAX_RUNNING = 57, since 18, "max_running" "MaxRunning", number(0, limits::CREDIT_EVENTS_MAX as i64, "events"), default 0, ABOVE_EVENT,
         "maximum number of events that consumers hold, across all clients of the proxy; those that await redelivery do not count; 0: no limit";
+    RATE_LIMIT_PER_KEY = 58, since 19, "rate_limit_per_key" "RateLimitPerKey", Domain::KeyRate, default 0, ABOVE_EVENT,
+        "maximum rate of deliveries of each key, evenly spaced and including redeliveries; it implies fair_by_key; 0: no limit";
 }

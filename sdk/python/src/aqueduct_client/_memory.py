@@ -75,8 +75,8 @@ class Memory:
                             f"({entry.reason or 'no reason given'}): "
                             "give its proxy max_deliveries, and do not snooze it for ever"
                         )
-                    if entry.due > now:
-                        times.append(min(entry.due, entry.stored.stop))
+                    if proxy.due(entry) > now:
+                        times.append(min(proxy.due(entry), entry.stored.stop))
                 if proxy.deliverable(now) or proxy.backlog(now)["leased"]:
                     return
             if times:

@@ -9,7 +9,15 @@ from typing import Any, NamedTuple
 
 from . import _json
 from ._events import JSON_TYPES
-from ._memory_qos import DEFAULTS, backoff_ms, effective, lacking, milliseconds, refusal
+from ._memory_qos import (
+    DEFAULTS,
+    backoff_ms,
+    effective,
+    key_interval_ms,
+    lacking,
+    milliseconds,
+    refusal,
+)
 
 EVENT_BYTES_MAX = 1 << 20
 # The history has so many first attempts of a job, and its last.
@@ -108,6 +116,8 @@ class Proxy:
     types: list[str]
     entries: dict[int, Entry] = field(default_factory=dict)
     pending: dict[int, Entry] = field(default_factory=dict)
+    served: dict[str, float] = field(default_factory=dict)
+    """When each key last had a delivery under `rate_limit_per_key`."""
 
     def offer(self, stored: Stored) -> None:
         if not stored.is_erased and (not self.types or stored.attributes["type"] in self.types):
@@ -132,9 +142,15 @@ class Proxy:
             "delayed": due.count(False),
         }
 
+    def due(self, entry: Entry) -> float:
+        """When both the event and the rate of its key allow a delivery."""
+        served = self.served.get(entry.stored.attributes.get("partitionkey", ""))
+        return entry.due if served is None else max(entry.due, served + key_interval_ms(self.qos))
+
     def deliverable(self, now: float) -> list[Entry]:
         """The events that a pull could get, in their order."""
-        ready = [of for of in self.pending.values() if of.state == "waiting" and of.due <= now]
+        waiting = [of for of in self.pending.values() if of.state == "waiting"]
+        ready = [of for of in waiting if self.due(of) <= now]
         order = self.qos["order_policy"]
         if order == "priority" or (order == "any" and not self.qos["order_by_key"]):
             ready.sort(key=lambda entry: -entry.stored.attributes.get("aqpriority", 0))
@@ -144,8 +160,14 @@ class Proxy:
         return [entry for entry in ready if holders.setdefault(_key(entry), entry) is entry]
 
     def pull(self, count: int, worker: str | None, now: float) -> list[dict[str, Any]]:
-        pulled = []
-        for entry in self.deliverable(now)[:count]:
+        pulled: list[dict[str, Any]] = []
+        for entry in self.deliverable(now):
+            if len(pulled) == count:
+                break
+            if self.due(entry) > now:
+                continue
+            if key_interval_ms(self.qos) and (key := entry.stored.attributes.get("partitionkey")):
+                self.served[key] = now
             entry.state = "in_flight"
             entry.deliveries += 1
             entry.started = now

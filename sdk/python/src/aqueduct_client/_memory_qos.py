@@ -12,6 +12,7 @@ PROXY_DEFAULTS: dict[str, Any] = {
     "max_deliveries": None,
     "order_by_key": False,
     "order_policy": "any",
+    "rate_limit_per_key": "0",
     "redelivery_delay": None,
     "redelivery_delay_max": None,
 }
@@ -62,6 +63,8 @@ def _value(name: str, text: str) -> object:
             return 0
         case "retention" if text == "forever":
             return text
+        case "rate_limit_per_key":
+            return _key_rate(text)
         case "redelivery_delay":
             return "/".join(str(milliseconds(step)) for step in text.split("/"))
         case "ack_wait" | "dedup_window" | "keep_last_age" | "redelivery_delay_max" | "retention":
@@ -74,6 +77,30 @@ def milliseconds(text: str) -> int:
     if not re.fullmatch(f"(?:{DURATION})+", text):
         raise lacking(f"the duration {text!r}")
     return round(sum(float(count) * UNITS[unit] for count, unit in re.findall(DURATION, text)))
+
+
+def _count_and_period(rate: str) -> tuple[int, int]:
+    parts = re.fullmatch(r"(\d+)(?:/(\d*)(ms|s|min|m|h|d))?", rate)
+    if not parts:
+        raise lacking(f"the rate {rate!r}")
+    return int(parts[1]), int(parts[2] or 1) * UNITS[parts[3] or "s"]
+
+
+def _key_rate(text: str) -> str:
+    if text in ("0", "off"):
+        return "0"
+    count, period = _count_and_period(text)
+    if not 0 < 10 * count <= period <= 60_000 * count:
+        allowed = "allowed: 0, or a rate between 1/m and 100/s"
+        raise refusal(400, "invalid_qos", f"rate_limit_per_key cannot be '{text}'; {allowed}")
+    unit = next(unit for unit in ("d", "h", "m", "s", "ms") if period % UNITS[unit] == 0)
+    return f"{count}/{'' if period == UNITS[unit] else period // UNITS[unit]}{unit}"
+
+
+def key_interval_ms(qos: Mapping[str, Any]) -> float:
+    """The least time between two deliveries of a key."""
+    count, period = _count_and_period(qos["rate_limit_per_key"])
+    return period / count if count else 0
 
 
 def effective(qos: Mapping[str, Any]) -> dict[str, Any]:

@@ -121,6 +121,9 @@ fn any_qos(level: Level) -> BoxedStrategy<Qos> {
             Domain::Flag => number % 2,
             Domain::Word(words) => number % words.len() as i64,
             Domain::Backoff => keys[place].parse_value(&format!("{number}/5s")).unwrap().unwrap(),
+            Domain::KeyRate => {
+                keys[place].parse_value(&format!("{}/m", number + 1)).unwrap().unwrap()
+            }
         };
         // The domain of `retention` has a gap below one second.
         let is_allowed = keys[place].check(level, Some(value)).is_ok();

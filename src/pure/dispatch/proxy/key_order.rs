@@ -5,6 +5,7 @@
 //!   the replicated state does not show as settled. An ack alone could be lost with the leader.
 //! - As many events in flight as `max_in_flight_per_key`.
 //! - Retries that fill the key's share of the window.
+//! - Its rest after a delivery, with `rate_limit_per_key`.
 //!
 //! Events without a key form one group that is always open.
 
@@ -12,11 +13,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use roaring::RoaringTreemap;
 
+use super::key_rests::KeyRests;
 use super::place_set::{Place, PlaceSet};
 use super::window::State;
 use crate::dispatch::channel::index::Rank;
 use crate::dispatch::{ProxyView, Wait};
-use crate::types::{OrderKey, Seq, SeqRange, limits};
+use crate::planted::{Bug, planted};
+use crate::types::{KeyRate, OrderKey, Seq, SeqRange, Timestamp, limits};
 
 /// The most blocks of waiting events in a proxy. A block has up to 64 events, and takes about 50 bytes.
 /// Reading ahead uses half, which leaves room to look for more urgent events.
@@ -38,6 +41,7 @@ type KeyStates = std::collections::HashMap<OrderKey, Box<KeyState>>;
 pub(crate) struct KeyRules {
     pub is_ordered: bool,
     pub is_fair: bool,
+    pub has_rate: bool,
     in_flight_max: Option<u32>,
     retries_max: Option<u32>,
 }
@@ -45,10 +49,13 @@ pub(crate) struct KeyRules {
 impl KeyRules {
     pub fn of(proxy: &ProxyView) -> KeyRules {
         let in_flight_max = Some(proxy.service.max_in_flight_per_key).filter(|max| *max > 0);
-        let shares_window = proxy.service.fair_by_key || in_flight_max.is_some();
+        let has_rate = proxy.service.key_rate.is_set();
+        let is_fair = proxy.service.fair_by_key || has_rate;
+        let shares_window = is_fair || in_flight_max.is_some();
         KeyRules {
             is_ordered: proxy.service.by_key,
-            is_fair: proxy.service.fair_by_key,
+            is_fair,
+            has_rate,
             in_flight_max,
             retries_max: shares_window.then(|| proxy.service.max_in_flight.div_ceil(RETRY_SHARE)),
         }
@@ -60,9 +67,11 @@ impl KeyRules {
     }
 
     /// How many new events a key may get.
-    fn room(&self, key: OrderKey, state: &KeyState) -> usize {
+    fn room(&self, key: OrderKey, state: &KeyState, rests: &KeyRests) -> usize {
         if key.is_none() {
             usize::MAX
+        } else if rests.start_of(key).is_some() {
+            0
         } else if self.is_ordered {
             usize::from(state.outstanding.is_empty())
         } else if self.retries_max.is_some_and(|max| state.retries >= max) {
@@ -112,6 +121,8 @@ pub(super) struct Outstanding {
 pub(crate) struct KeyOrder {
     pub(super) rules: KeyRules,
     states: KeyStates,
+    /// They are apart from `states`, because a key rests also after its last event.
+    pub(crate) rests: KeyRests,
     pub(super) outstanding: BTreeMap<Seq, Outstanding>,
     /// Events in the window that are ready, and wait for other events of their key.
     pub(super) parked: BTreeSet<(OrderKey, Place)>,
@@ -136,9 +147,9 @@ impl KeyOrder {
         KeyOrder { rules, ..KeyOrder::default() }
     }
 
-    /// Whether no event is outstanding or waits.
+    /// Whether no event is outstanding or waits, and no key rests.
     pub fn is_empty(&self) -> bool {
-        self.outstanding.is_empty() && self.waiting_count == 0
+        self.outstanding.is_empty() && self.waiting_count == 0 && self.rests.is_empty()
     }
 
     /// Whether the event waits in its key's set.
@@ -190,7 +201,10 @@ impl KeyOrder {
     }
 
     pub fn may_read_ahead(&self) -> bool {
-        self.sets < limits::WAITING_FOR_KEYS_MAX && self.blocks < BLOCKS_MAX / 2
+        // While all known keys rest, the search goes on anyway, and reading ahead needs no records.
+        let is_searching = self.rules.has_rate && self.open.is_empty();
+        let blocks_max = if is_searching { BLOCKS_MAX } else { BLOCKS_MAX / 2 };
+        self.sets < limits::WAITING_FOR_KEYS_MAX && self.blocks < blocks_max
     }
 
     /// Whether the rules have changed, or the sets consist mostly of forgotten events.
@@ -201,6 +215,7 @@ impl KeyOrder {
     /// The state of a key, to be changed. A new key goes just before the one that was served last:
     /// at the very front, a stream of new keys would starve the others.
     fn change(&mut self, key: OrderKey) -> &mut KeyState {
+        self.rests.enrol(key);
         let served = self.deliveries.saturating_sub(1);
         let new = || Box::new(KeyState { served, ..KeyState::default() });
         let state = self.states.entry(key).or_insert_with(new);
@@ -235,10 +250,13 @@ impl KeyOrder {
             let Some((rank, seq)) = state.waiting.first() else {
                 if state.outstanding.is_empty() && state.in_flight + state.retries == 0 {
                     self.states.remove(&key);
+                    if planted(Bug::RestEndsWithEvents) {
+                        self.rests.forget(key);
+                    }
                 }
                 continue;
             };
-            let deliverable = self.rules.room(key, state).min(state.waiting.len());
+            let deliverable = self.rules.room(key, state, &self.rests).min(state.waiting.len());
             if deliverable > 0 {
                 let mut entry = OpenKey { rank, in_flight: 0, served: 0, seq, key };
                 if self.rules.is_fair {
@@ -367,10 +385,23 @@ impl KeyOrder {
 
     /// Whether a new event may go: its key is open, and has no waiting event before it.
     pub(super) fn admits(&self, place: Place, key: OrderKey) -> bool {
-        self.states.get(&key).is_none_or(|state| {
-            self.rules.room(key, state) > 0
-                && state.waiting.first().is_none_or(|first| place < first)
-        })
+        let Some(state) = self.states.get(&key) else { return self.rests.start_of(key).is_none() };
+        self.rules.room(key, state, &self.rests) > 0
+            && state.waiting.first().is_none_or(|first| place < first)
+    }
+
+    /// Ends the first rest if it is over, and returns its key.
+    pub(super) fn end_rest(&mut self, rate: KeyRate, now: Timestamp) -> Option<OrderKey> {
+        let key = self.rests.end_next(rate, now)?;
+        if self.states.contains_key(&key) {
+            self.change(key);
+        }
+        Some(key)
+    }
+
+    /// Whether some key has room for one of its waiting events, as of the last refresh.
+    pub fn has_open_key(&self) -> bool {
+        !self.open.is_empty()
     }
 
     /// How many events of a key are in flight.

@@ -1,6 +1,7 @@
 //! Keeps a proxy's [`KeyOrder`] in step with its window and its settlements.
 
 use super::key_order::{KeyOrder, KeyRules};
+use super::key_rests::{KeyRests, end_of};
 use super::place_set::Place;
 use super::queue::Queue;
 use super::retries::Retries;
@@ -8,7 +9,7 @@ use super::window::State;
 use crate::dispatch::StateView;
 use crate::dispatch::channel::index::Rank;
 use crate::planted::{Bug, planted};
-use crate::types::{OrderKey, Seq, SeqRange, limits};
+use crate::types::{OrderKey, Seq, SeqRange, Timestamp, limits};
 
 impl Queue {
     /// Releases the events that waited for these, which the replicated state now shows as settled.
@@ -83,6 +84,12 @@ impl Queue {
         let rules = KeyRules::of(&self.definition);
         let before = std::mem::replace(&mut self.key_order, KeyOrder::new(rules));
         self.key_order.has_batches = before.has_batches;
+        if rules.has_rate {
+            self.key_order.rests = before.rests;
+        }
+        if planted(Bug::RebuildEndsRests) {
+            self.key_order.rests = KeyRests::default();
+        }
         for (seq, event) in before.outstanding {
             let channel = self.definition.channel;
             if rules.is_ordered
@@ -112,6 +119,35 @@ impl Queue {
         }
     }
 
+    /// Lets a key rest after a delivery, if keys have a rate.
+    pub(super) fn begin_rest(&mut self, key: OrderKey, now: Timestamp) {
+        if self.key_order.rules.has_rate {
+            self.key_order.rests.begin(key, now);
+        }
+    }
+
+    /// Ends one slice of the rests that are over. A key's retries then go before its new events.
+    pub(super) fn end_rests(&mut self, now: Timestamp) {
+        for _ in 0..self.slice.steps {
+            let rate = self.definition.service.key_rate;
+            let Some(key) = self.key_order.end_rest(rate, now) else { return };
+            if planted(Bug::RetryStaysParked) {
+                continue;
+            }
+            self.unpark(key);
+        }
+    }
+
+    /// When a key's rest ends, if it rests.
+    pub fn rest_end(&self, key: OrderKey) -> Option<Timestamp> {
+        Some(end_of(self.key_order.rests.start_of(key)?, self.definition.service.key_rate))
+    }
+
+    /// When the next rest ends.
+    pub fn next_rest_end(&self) -> Option<Timestamp> {
+        Some(end_of(self.key_order.rests.first_start()?, self.definition.service.key_rate))
+    }
+
     /// Lets the first parked event of a key try again.
     fn unpark(&mut self, key: OrderKey) {
         let parked = &mut self.key_order.parked;
@@ -139,11 +175,11 @@ impl Queue {
             && !planted(Bug::KeysIgnored)
     }
 
-    /// Whether an event that was delivered before has to wait for others of its key.
+    /// Whether an event that was delivered before has to wait for others of its key, or for its rate.
     pub(super) fn must_park(&self, seq: Seq, key: OrderKey) -> bool {
         self.key_order.rules.apply_to(key)
             && self.is_returning(seq)
-            && self.key_order.obstacle(seq, key, true).is_some()
+            && (self.key_order.obstacle(seq, key, true).is_some() || self.rest_end(key).is_some())
     }
 
     /// Adds an event to its key's set.

@@ -7,6 +7,7 @@ pub mod ends;
 pub mod exclusive;
 pub mod failures;
 pub mod key_order;
+pub mod key_rests;
 pub mod keys;
 pub mod lease;
 pub mod lease_rules;

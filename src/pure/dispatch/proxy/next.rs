@@ -49,6 +49,9 @@ impl Queue {
         context: &DispatchContext<F>,
         end: Option<Seq>,
     ) -> Option<Next> {
+        if self.key_order.rests.is_full() {
+            return None;
+        }
         let service = self.definition.service;
         let scope = self.scope(context, &service);
         let end = end.map_or(scope.end, |end| end.min(scope.end));
@@ -94,6 +97,13 @@ impl Queue {
         key: OrderKey,
     ) -> Option<Next> {
         if key.is_none() || self.key_order.reached_limit(key).is_some() {
+            return None;
+        }
+        let mut rests = self.rest_end(key).is_some();
+        if planted(Bug::BatchIgnoresRest) {
+            rests = false;
+        }
+        if rests {
             return None;
         }
         let service = self.definition.service;

@@ -176,6 +176,16 @@ impl Queue {
         false
     }
 
+    /// Asks for the record of a resting key's next event, so that the key need not wait for it after its rest.
+    pub(super) fn prepare_next_of(&mut self, view: &impl StateView, key: OrderKey) {
+        if self.rest_end(key).is_some()
+            && let Some(seq) = self.key_order.events_of(key).next()
+            && view.is_sealed(self.definition.channel, seq)
+        {
+            self.pages.ask_for(seq, Need::Record);
+        }
+    }
+
     /// Ends a turn, and reports where the proxy has read and what it waits for.
     pub fn report_reads(&mut self, reads: &mut Vec<PageRead>) {
         let channel = self.definition.channel;

@@ -736,6 +736,7 @@ impl Queue {
             self.records.next_due(),
             self.subjects.ack_check,
             self.rate.record_due(),
+            self.next_rest_end(),
         ]);
         // These timers are moot while delivery is stopped; serving sets them again.
         let limits = [self.pacing.next_due(), self.rate.next_due()];
@@ -744,9 +745,10 @@ impl Queue {
         own.chain(limits).flatten().min()
     }
 
-    /// Ends the delays and leases that are due.
+    /// Ends the rests, delays and leases that are due.
     pub fn pass_time(&mut self, view: &impl StateView, now: Timestamp) {
         self.holder_state.pass_time(now);
+        self.end_rests(now);
         while let Some(&(until, seq)) = self.delayed.first() {
             if until > now {
                 break;

@@ -289,6 +289,7 @@ impl Queue {
                 continue;
             }
             let delivery = self.lease(candidate, (consumer, user, worker), terms, context.now);
+            self.prepare_next_of(context.view, key);
             if consumers.give(consumer, delivery, batch_max, out) {
                 self.round.push(consumer);
             }
@@ -528,6 +529,7 @@ impl Queue {
         let is_retry = delivered > 0 && self.window.holds(seq);
         let former = if is_retry { State::Ready } else { State::Vacant };
         self.count_for_key((rank, seq), slot.key, former, state);
+        self.begin_rest(slot.key, now);
         match delivered {
             0 => self.window.add(slot),
             _ => self.window.put(slot),

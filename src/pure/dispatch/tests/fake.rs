@@ -138,6 +138,7 @@ impl FakeFacts {
     pub fn add_proxy(&mut self, id: ProxyId, service: ProxyQos) {
         let facts = ProxyView {
             channel: CHANNEL,
+            first_id: id,
             revision: 1,
             service,
             is_suspended: false,

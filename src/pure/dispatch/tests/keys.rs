@@ -2,93 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::fake::{CHANNEL, FakeFacts, FakeProxy};
+use super::fake::FakeProxy;
+use super::key_rig::{NOTHING, PROXY, Rig, WORKER};
 use crate::dispatch::*;
-use crate::types::{
-    ConsumerIdentity, Order, OrderKey, ProxyId, ProxyQos, Seq, SeqRanges, Tenure, Timestamp, limits,
-};
-
-const PROXY: ProxyId = ProxyId(1);
-const WORKER: ConsumerKey = ConsumerKey(1);
-const NOTHING: [Seq; 0] = [];
-
-/// A proxy with one consumer that pulls. Proposals are committed at once.
-struct Rig {
-    facts: FakeFacts,
-    dispatcher: Dispatcher,
-    now: Timestamp,
-    terms: Terms,
-    polls: usize,
-}
-
-impl Rig {
-    fn new(define: impl FnOnce(&mut FakeProxy)) -> Rig {
-        let mut facts = FakeFacts::default();
-        facts.add_proxy(PROXY, ProxyQos::default());
-        let mut dispatcher = Dispatcher::new(Tenure(1));
-        let worker = (WORKER, ConsumerIdentity::default());
-        dispatcher.attach(&facts, worker, Attachment::Durable(PROXY), Mode::Pull).unwrap();
-        let mut rig =
-            Rig { facts, dispatcher, now: Timestamp(0), terms: Terms::default(), polls: 0 };
-        rig.define(define);
-        rig
-    }
-
-    fn define(&mut self, change: impl FnOnce(&mut FakeProxy)) {
-        change(self.facts.proxies.get_mut(&PROXY).unwrap());
-        self.facts.definitions += 1;
-        self.dispatcher.channel_touched(CHANNEL);
-    }
-
-    /// Key 0 stands for no key.
-    fn publish(&mut self, key: u32, count: usize, priority: i16) {
-        let event = SlotView { order_key: OrderKey(key), priority, ..FakeFacts::plain(2, 1) };
-        self.facts.events.extend(std::iter::repeat_n(event, count));
-        self.dispatcher.channel_touched(CHANNEL);
-    }
-
-    fn run(&mut self) -> Vec<Seq> {
-        let mut delivered = Vec::new();
-        while self.dispatcher.next_wakeup().is_some_and(|due| due <= self.now) {
-            self.polls += 1;
-            assert!(self.polls < 10_000, "the dispatcher spins");
-            for action in self.dispatcher.poll(&self.facts, self.now) {
-                self.facts.apply(&action);
-                match action {
-                    Action::Deliver { events, .. } => {
-                        delivered.extend(events.iter().map(|event| event.seq))
-                    }
-                    Action::Settle { proposal, .. } | Action::Delay { proposal, .. } => {
-                        self.dispatcher.applied(PROXY, proposal, false, self.now);
-                    }
-                    _ => {}
-                }
-            }
-        }
-        delivered
-    }
-
-    fn pull(&mut self, events_max: u32) -> Vec<Seq> {
-        let pull = Pull { request: 1, events_max, bytes_max: 1 << 20, deadline: self.now };
-        self.dispatcher.pull(WORKER, pull).unwrap();
-        self.dispatcher.set_terms(WORKER, self.terms);
-        self.run()
-    }
-
-    fn ack(&mut self, seq: Seq) {
-        self.dispatcher.ack(&self.facts, PROXY, &SeqRanges::from_iter([seq])).unwrap();
-        self.run();
-    }
-
-    fn nack(&mut self, seq: Seq, delay_ms: u64) {
-        self.dispatcher.nack(PROXY, None, &SeqRanges::from_iter([seq]), delay_ms, self.now);
-        self.run();
-    }
-
-    fn explain(&mut self, seq: Seq) -> EventState<ConsumerKey> {
-        self.dispatcher.explain(&self.facts, PROXY, Some(seq), self.now).unwrap().event.unwrap().1
-    }
-}
+use crate::types::{ConsumerIdentity, Order, ProxyQos, Seq, SeqRanges, limits};
 
 /// The rules of docs/reference/delivery.md, applied by looking at every event.
 #[derive(Default)]
@@ -96,6 +13,9 @@ struct Model {
     is_fair: bool,
     is_ordered: bool,
     limit: u32,
+    /// With a rate, the steps of time for which a key rests, and those that are left of each rest.
+    interval: u32,
+    rests: BTreeMap<u32, u32>,
     /// The key and the priority of each unsettled event.
     events: BTreeMap<Seq, (u32, i16)>,
     in_flight: BTreeSet<Seq>,
@@ -115,7 +35,8 @@ impl Model {
             let load = self.count(&self.in_flight, key);
             let is_new = !self.failed.contains(&seq);
             let is_held = self.is_ordered && is_new && load + self.count(&self.failed, key) > 0;
-            let is_closed = key > 0 && (is_held || (1..=load).contains(&self.limit));
+            let rests = self.rests.get(&key).is_some_and(|left| *left > 0);
+            let is_closed = key > 0 && (is_held || rests || (1..=load).contains(&self.limit));
             let may_go =
                 !is_closed && !self.in_flight.contains(&seq) && !self.delayed.contains(&seq);
             let turn = (self.is_fair && is_new).then(|| (load, self.served[&key]));
@@ -124,6 +45,7 @@ impl Model {
         let (_, _, seq, key) = self.events.iter().filter_map(order).min()?;
         self.in_flight.insert(seq);
         self.deliveries += 1;
+        self.rests.insert(key, self.interval);
         self.served.insert(key, self.deliveries);
         Some(seq)
     }
@@ -138,17 +60,22 @@ impl Model {
 
 #[test]
 fn every_delivery_is_the_one_that_the_model_of_fairness_chooses() {
-    for seed in 0..200 {
+    for seed in 0..400 {
+        let has_rate = seed >= 200;
         let mut random = fastrand::Rng::with_seed(seed);
         let mut model = Model {
-            is_fair: seed % 4 > 0,
+            is_fair: seed % 4 > 0 || has_rate,
+            interval: if has_rate { 2 } else { 0 },
             is_ordered: seed % 3 == 0,
             limit: random.u32(..4),
             ..Model::default()
         };
         let top_priority = random.i16(0..2);
         let mut rig = Rig::new(|proxy| {
-            proxy.facts.service.fair_by_key = model.is_fair;
+            proxy.facts.service.fair_by_key = seed % 4 > 0;
+            if has_rate {
+                proxy.facts.service.key_rate = "100/s".parse().unwrap();
+            }
             proxy.facts.service.max_in_flight_per_key = model.limit;
             proxy.facts.service.by_key = model.is_ordered;
             proxy.facts.service.order =
@@ -179,7 +106,8 @@ fn every_delivery_is_the_one_that_the_model_of_fairness_chooses() {
                 }
                 (7, _) => {
                     model.delayed.clear();
-                    rig.now = rig.now.plus_millis(1);
+                    model.rests.values_mut().for_each(|left| *left = left.saturating_sub(1));
+                    rig.now = rig.now.plus_millis(5);
                 }
                 _ => {
                     let max = random.u32(1..4);

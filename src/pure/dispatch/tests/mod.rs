@@ -5,6 +5,8 @@ mod discards;
 mod failures;
 mod fake;
 mod history;
+mod key_rates;
+mod key_rig;
 mod keys;
 mod model;
 mod property;

@@ -172,6 +172,9 @@ impl Script {
         service.stop_time_supported =
             number(args, "stops", service.stop_time_supported.into())? > 0;
         service.rate = number(args, "rate", service.rate)?;
+        if let Some(rate) = args.take_key("key_rate") {
+            service.key_rate = rate.parse().map_err(|()| "no such rate")?;
+        }
         service.exclusive = number(args, "exclusive", service.exclusive.into())? > 0;
         if !service.exclusive && known.holder.take().is_some() {
             known.fencing += 1;
@@ -350,6 +353,11 @@ impl Script {
                     _ => Dispatcher::taking_over(self.tenure),
                 };
                 self.proposed.clear();
+            }
+            "take-over" => {
+                self.input("begin", args)?;
+                self.dispatcher.allow_for_overlap(number(args, "overlap", 0)?);
+                self.dispatcher.inherit(&self.facts, self.now);
             }
             "retain" => {
                 self.facts.first_retained = args.next_pos().ok_or("from where?")?.parse()?

@@ -146,7 +146,8 @@ fn draw_setting(rng: &mut Rng, level: Level) -> (QosKey, Option<i64>) {
         Domain::Number { min, max, .. } => rng.choice(NUMBERS).unwrap().clamp(min, max),
         Domain::Word(words) => rng.i64(0..words.len() as i64),
         Domain::Flag => rng.i64(0..=1),
-        _ => key.definition().default,
+        Domain::KeyRate => key.parse_value("30/m").unwrap().unwrap(),
+        Domain::Backoff => key.definition().default,
     };
     (key, (rng.u8(..5) > 0).then_some(value))
 }

@@ -21,9 +21,11 @@ use crate::types::{
 };
 
 /// `TWIN_SEEDS` asks for others. The single ones have found faults.
-const SEEDS: &str = "0..60 79 89 95 158 163 201 217 239 249 366 372 1000..1012";
+const SEEDS: &str = "0..60 79 89 95 158 163 201 217 239 249 366 372 1000..1012 2000..2008";
 /// From this seed on, the newest events are sealed where that is possible.
 const SEEDS_OF_NEWEST: u64 = 1000;
+/// From this seed on, the channel begins with `rate_limit_per_key` too.
+const SEEDS_OF_RATES: u64 = 2000;
 const STEPS: usize = 80;
 const NUMBERS: [i64; 9] = [0, 1, 2, 5, 40, 150, 3000, 100_000, 1 << 30];
 /// Consumers 1 and 2 read these proxies, and consumer 3 is a plain subscriber.
@@ -211,7 +213,10 @@ fn draw_setting(rng: &mut Rng, level: Level) -> (QosKey, Option<i64>) {
         Domain::Number { min, max, .. } => rng.choice(NUMBERS).unwrap().clamp(min, max),
         Domain::Word(words) => rng.i64(0..words.len() as i64),
         Domain::Flag => rng.i64(0..=1),
-        _ => key.definition().default,
+        Domain::KeyRate => {
+            key.parse_value(rng.choice(["0", "5/s", "30/m"]).unwrap()).unwrap().unwrap()
+        }
+        Domain::Backoff => key.definition().default,
     };
     (key, Some(value))
 }
@@ -287,12 +292,20 @@ fn compare(seed: u64) -> Result<Costs, String> {
             twin.budget.cached_bytes = 0;
         }
         add_proxy(&mut twin.world, Subscription::default());
+        if seed >= SEEDS_OF_RATES {
+            let key = QosKey::RATE_LIMIT_PER_KEY;
+            let settings = vec![(key, key.parse_value("5/s").unwrap())];
+            let target = Target::Channel(CHANNEL);
+            twin.world.apply(Command::ChangeQos { target, settings }).unwrap();
+        }
     }
     for number in 0..STEPS {
         let step = if seed % 3 == 2 && number % 8 == 7 {
             let first = rng.u64(1..=channel(&twins[1].world).next_seq());
             let sequences = (first..first + 20).filter(|_| rng.bool()).collect();
             Step::Apply(Command::EraseEvents { channel: CHANNEL, sequences, is_by_key: true })
+        } else if seed >= SEEDS_OF_RATES && number % 3 == 0 {
+            Step::Wait(200)
         } else {
             draw_step(&mut rng, &twins[1])
         };
@@ -365,6 +378,26 @@ fn a_backlog_that_is_read_all_over_costs_few_loads_and_one_command_for_each_half
             "{setting:?} {:?}",
             leader.costs
         );
+    }
+}
+
+#[test]
+fn the_next_record_of_a_key_is_fetched_during_its_rest() {
+    const KEYS: u64 = 400;
+    const JOBS: u64 = 8;
+    let key = QosKey::RATE_LIMIT_PER_KEY;
+    let rate = (key, key.parse_value("30/m").unwrap().unwrap());
+    let mut leader = Leader::twin(&[rate, (QosKey::HISTORY_EVENTS, 0)], 2048);
+    leader.take(Step::Publish((0..KEYS * JOBS).map(|at| of_key((at / JOBS) as i64)).collect()));
+    leader.take(Step::FailOver);
+    leader.take(Step::Credit(1, (KEYS * JOBS) as u32));
+    for round in 0..JOBS - 1 {
+        leader.take(Step::Wait(3000));
+        let got = leader.received.remove(&1).unwrap();
+        assert_eq!(got, Vec::from_iter((0..KEYS).map(|key| key * JOBS + round + 1)));
+        let found = channel(&leader.world);
+        assert!(found.sealed_pages() > 0 && got.iter().all(|seq| !found.is_sealed(seq + 1)));
+        leader.take(Step::Ack(leader.proxy_of(1).unwrap(), got.into_iter().collect()));
     }
 }
 

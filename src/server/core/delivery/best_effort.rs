@@ -232,6 +232,10 @@ impl<C: Cluster> Cluster for BestEffort<C> {
         self.cluster.was_handed_over()
     }
 
+    fn leader_patience_ms(&self) -> u64 {
+        self.cluster.leader_patience_ms()
+    }
+
     fn tenure_after(&self, seen: Option<Tenure>) -> impl Future<Output = Option<Tenure>> + Send {
         self.cluster.tenure_after(seen)
     }

@@ -121,6 +121,9 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// Whether this node became leader through a handover.
     fn was_handed_over(&self) -> bool;
 
+    /// For how many milliseconds a leader goes on after it has last heard from a majority.
+    fn leader_patience_ms(&self) -> u64;
+
     /// Waits until the tenure served differs from `seen`, and returns it. Also returns `None` when
     /// the node stops.
     fn tenure_after(&self, seen: Option<Tenure>) -> impl Future<Output = Option<Tenure>> + Send;

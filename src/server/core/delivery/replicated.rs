@@ -112,6 +112,10 @@ impl<E: RaftRuntime> Cluster for Replica<E> {
         self.leadership().peek().handed_over
     }
 
+    fn leader_patience_ms(&self) -> u64 {
+        self.times().patience().as_millis().try_into().unwrap_or(u64::MAX)
+    }
+
     fn tenure_after(&self, seen: Option<Tenure>) -> impl Future<Output = Option<Tenure>> + Send {
         let mut leadership = self.leadership();
         async move {

@@ -215,6 +215,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
             self.users.iter().for_each(|(session, user)| driver.set_user(*session, user));
             self.labels.iter().for_each(|(session, label)| driver.set_label(*session, label));
             let now = self.cluster.now();
+            driver.dispatcher_mut().allow_for_overlap(self.cluster.leader_patience_ms());
             self.cluster.read_pair(|machines| driver.inherit(&machines, now));
             if self.handovers > 0 {
                 driver.begin_handover(now);

@@ -216,6 +216,10 @@ impl Cluster for FakeCluster {
         false
     }
 
+    fn leader_patience_ms(&self) -> u64 {
+        1000
+    }
+
     fn tenure_after(&self, seen: Option<Tenure>) -> impl Future<Output = Option<Tenure>> + Send {
         let mut tenures = self.0.tenures.clone();
         async move { tenures.wait_for(|tenure| *tenure != seen).await.flatten() }

@@ -25,6 +25,12 @@ impl Case<'_> {
             (Some((_, state @ Pending::Waiting(Wait::Unreadable(_)))), _) => {
                 self.pending_state("The oldest", state)
             }
+            // No worker would help while all pending events wait for their keys.
+            (Some((_, state @ Pending::Waiting(Wait::KeyRate(_)))), _)
+                if delivered + live.unstarted + live.waiting_for_key >= live.pending =>
+            {
+                self.pending_state("The oldest", state)
+            }
             // An obstacle to new deliveries matters only if there is something to deliver.
             (Some(_), Some(wait)) if has_more => self.waits("The proxy", wait),
             (Some((_, state)), _) => self.pending_state("The oldest", state),
@@ -120,10 +126,15 @@ impl Case<'_> {
 
     /// A sentence about the pending events.
     fn backlog(&self, live: &Explanation, oldest: Seq) -> String {
+        let for_key = if self.proxy.service.key_rate.is_set() {
+            "waiting for their key's rate or its other events"
+        } else {
+            "waiting for other events with the same key"
+        };
         let parts = [
             (live.in_flight, "in flight"),
             (live.delayed, "waiting for a retry"),
-            (live.waiting_for_key, "waiting for other events with the same key"),
+            (live.waiting_for_key, for_key),
             (live.unstarted, "waiting for their start time"),
             (live.unevaluated.min(live.pending), "not evaluated"),
         ];

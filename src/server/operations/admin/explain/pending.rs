@@ -6,7 +6,7 @@ use super::{Case, add_error, count, duration, time};
 use crate::core::dispatch::{EventState as Pending, Wait};
 use crate::core::filter::Exclusion;
 use crate::core::machine::is_of_bridge;
-use crate::types::{JobReport, JobState, OnFilterError, ProxyCondition, Timestamp, advice};
+use crate::types::{JobReport, JobState, OnFilterError, ProxyCondition, Timestamp, advice, limits};
 use crate::wire::admin::{EventState, ProxyExplanation};
 
 /// The cause of a job that waits for room among the dead letters.
@@ -163,7 +163,7 @@ impl Case<'_> {
         let mut explanation =
             self.say(EventState::Waiting, cause, format!("{subject} waits for {rest}"));
         match wait {
-            Wait::Start(at) | Wait::Delay(at) | Wait::Pacing(at) => {
+            Wait::Start(at) | Wait::Delay(at) | Wait::Pacing(at) | Wait::KeyRate(Some(at)) => {
                 explanation.details.until_us = Some(self.channel.calendar.date(at).0);
             }
             Wait::Key(seq) | Wait::Pause(seq) | Wait::Unreadable(seq) => {
@@ -184,6 +184,7 @@ impl Case<'_> {
         let explain = |seq| advice!(explain_event_at, channel, seq, proxy);
         let activity = self.live.map(|live| live.activity).unwrap_or_default();
         let is_failing = activity.condition == ProxyCondition::Failing;
+        let key_rate = self.proxy.service.key_rate;
         match wait {
             Wait::Evaluation => ("evaluation", "the filter, which has not reached it yet.".into()),
             Wait::Unreadable(seq) => (
@@ -205,6 +206,24 @@ impl Case<'_> {
             Wait::KeyRetries(max) => (
                 "key_limit",
                 format!("failed events of its key: they fill the key's share of max_in_flight, which is {max}."),
+            ),
+            Wait::KeyRate(until) => {
+                let until = until.map(|at| format!(" The key's next delivery is due at {}.", when(at)));
+                ("key_rate", format!("its key's rate, because of rate_limit_per_key={key_rate}.{}", until.unwrap_or_default()))
+            }
+            Wait::RestingKeys => (
+                "key_rate",
+                format!(
+                    "the interval of some key to pass: {} keys wait for rate_limit_per_key={key_rate}, which is the \
+                     most that a proxy remembers. Spread the keys over several channels.",
+                    limits::RESTING_KEYS_MAX
+                ),
+            ),
+            Wait::KeySearch => (
+                if key_rate.is_set() { "key_rate" } else { "key_limit" },
+                "a shorter backlog: so many events wait for their keys that the proxy does not see the later ones, \
+                 whatever their keys are. Purge the backlog of the largest keys, or relax the limits on keys."
+                    .into(),
             ),
             Wait::Delay(at) => {
                 ("delay", format!("the end of a delay before its next delivery, at {}.", when(at)))

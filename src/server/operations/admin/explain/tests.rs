@@ -161,6 +161,13 @@ fn each_wait_has_its_sentence() {
         (Wait::Key(4), "key: `aqueduct explain c 4 --proxy p`"),
         (Wait::KeyLimit(2), "key_limit: max_in_flight_per_key=2"),
         (Wait::KeyRetries(8), "key_limit: share of max_in_flight, which is 8"),
+        (
+            Wait::KeyRate(Some(at(102))),
+            "key_rate: next delivery is due at 1970-01-01T00:01:42Z, in 2s.",
+        ),
+        (Wait::KeyRate(None), "key_rate: its key's rate"),
+        (Wait::RestingKeys, "key_rate: 262144 keys wait"),
+        (Wait::KeySearch, "key_limit: does not see the later ones"),
         (Wait::Delay(at(105)), "delay: in 5s."),
         (Wait::Pause(2), "delay: event 2, which has failed"),
         (Wait::Resume, "suspended: `aqueduct admin resume c a`"),
