@@ -60,6 +60,7 @@ mod input;
 mod install;
 mod interrupt;
 mod job_faults;
+mod job_history;
 mod job_lists;
 mod job_status;
 mod key_rates;

@@ -112,6 +112,7 @@ table! {
     filter_of_admin "filter set CHANNEL EXPR --admin ADMIN" "drops the pending events that do not pass";
     filter_of_suppliers "filter set CHANNEL EXPR --supplier-admin ADMIN";
     index_keys "qos set CHANNEL index_keys=true";
+    job_history "qos set CHANNEL job_history=true retention=7d";
     allow_erasure "qos set CHANNEL allow_erasure=true";
     keep_forever "qos set CHANNEL retention=forever";
     give_up_lost "events give-up-lost CHANNEL" "records the unreadable events as lost";

@@ -97,6 +97,8 @@ pub struct ProxyQos {
     pub exclusive: bool,
     /// The proxy is deleted after this many milliseconds without a client; 0 means never.
     pub inactivity_ms: u64,
+    /// Whether its channel keeps the attempts of its jobs.
+    pub job_history: bool,
 }
 
 /// The plainest service: by sequence, with no limit on attempts and no pause between them.
@@ -157,6 +159,7 @@ impl ProxyQos {
             max_running: value(QosKey::MAX_RUNNING).unsigned_abs(),
             exclusive: value(QosKey::EXCLUSIVE_CONSUMER) != 0,
             inactivity_ms: value(QosKey::INACTIVITY_EXPIRY).unsigned_abs(),
+            job_history: value(QosKey::JOB_HISTORY) != 0,
         }
     }
 

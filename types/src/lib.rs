@@ -122,7 +122,7 @@ pub mod unstable {
     pub use crate::json_size::JsonSize;
     pub use crate::named_job::{JOB_ATTRIBUTE, read_job};
     pub use crate::node_trouble::NodeTrouble;
-    pub use crate::order_key::read_key;
+    pub use crate::order_key::{read_key, read_subject_and_id};
     pub use crate::qos::QosEntry;
     pub use crate::qos::key::FOREVER;
     pub use crate::shortened::{shorten, shortened};

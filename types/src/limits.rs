@@ -216,6 +216,16 @@ pub const BEST_EFFORT_EVENTS_MAX: u64 = 262_144;
 pub const BEST_EFFORT_MEMORY_BYTES: u64 = 512 << 20;
 /// Appended to a channel's name to name its dead-letter channel.
 pub const DEAD_LETTER_SUFFIX: &str = ".dead";
+/// Appended to a channel's name to name the channel with the attempts of its jobs.
+#[doc(hidden)]
+pub const ATTEMPTS_SUFFIX: &str = ".attempts";
+/// The attempts of one job that `job_history` keeps. Of the later ones, it keeps only the last.
+pub const JOB_HISTORY_ATTEMPTS_MAX: u32 = 100;
+/// The size of the attempts that `job_history` keeps for one channel. Beyond it, the oldest go.
+pub const JOB_HISTORY_BYTES_MAX: u64 = 1 << 30;
+/// The leader's memory for attempts that `job_history` has yet to store. Beyond it, attempts are not recorded, and
+/// a metric counts them.
+pub const JOB_HISTORY_BUFFER_BYTES: usize = 4 << 20;
 /// Jobs that one request lists, retries or gives up. A longer page is cut, and a larger change refused.
 pub const JOBS_PER_REQUEST_MAX: u64 = 1_000;
 /// The largest value of the QoS property `max_dead_letters`.

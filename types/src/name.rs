@@ -99,6 +99,12 @@ impl Name {
         Name(self.0.strip_suffix(limits::DEAD_LETTER_SUFFIX).unwrap_or(&self.0).into())
     }
 
+    /// The name of the channel with the attempts of this channel's jobs. It may exceed the length limit.
+    #[doc(hidden)]
+    pub fn attempts(&self) -> Name {
+        Name(format!("{}{}", self.0, limits::ATTEMPTS_SUFFIX))
+    }
+
     /// The lane for the part of a rescue that begins at the sequence `first`.
     #[doc(hidden)]
     pub fn rescue_lane(rescue: u64, first: u64) -> Name {

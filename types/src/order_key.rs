@@ -70,6 +70,22 @@ pub fn read_key(event: &[u8]) -> Option<Cow<'_, str>> {
     None
 }
 
+/// Reads the subject of an encoded event, and the id that its supplier gave, without decoding the rest of its header.
+pub fn read_subject_and_id(event: &[u8]) -> Option<(&str, Option<&str>)> {
+    let (([_, _, subject], entries), mut rest) =
+        postcard::take_from_bytes::<([&str; 3], usize)>(header_section(event)).ok()?;
+    for _ in 0..entries {
+        let entry: (&str, ValueRef);
+        (entry, rest) = postcard::take_from_bytes(rest).ok()?;
+        if let ("id", ValueRef::Text(id)) = entry
+            && !id.is_empty()
+        {
+            return Some((subject, Some(id)));
+        }
+    }
+    Some((subject, None))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -119,7 +119,7 @@ pub use worker::{Handlers, Worker};
 
 #[cfg(feature = "admin")]
 #[doc(inline)]
-pub use crate::wire::admin::{Erased, Erasure, JobPhase, JobRef, JobStage, JobStatus};
+pub use crate::wire::admin::{Erased, Erasure, JobAttempt, JobPhase, JobRef, JobStage, JobStatus};
 
 /// An event delivered to a consumer.
 pub use crate::wire::Delivery;

@@ -12,7 +12,8 @@ use crate::types::{
     advice, limits,
 };
 use crate::wire::admin::{
-    Answer, JobPhase, JobRef, JobStage, JobStatus, JobsCancelled, JobsChanged, RetainedEvent,
+    Answer, JobAttempt, JobPhase, JobRef, JobStage, JobStatus, JobsCancelled, JobsChanged,
+    RetainedEvent,
 };
 
 const NOT_STOPPED: &str =
@@ -41,7 +42,7 @@ pub async fn run(common: &Common, command: &Jobs) -> Result<Exit, Failure> {
             let wait = Duration::try_from_secs_f64(*wait).unwrap_or(Duration::MAX);
             let answer =
                 admin.job_status(&of.channel, &of.name, &job, results.as_ref(), wait).await?;
-            output::result(common.output, &job_status_report(&answer), |_| {
+            output::result(common.output, &job_status_report(&answer, &of.name), |_| {
                 status_text(&answer.value)
             });
             let is_as_wanted = wait.is_zero() || answer.value.phase == JobPhase::Succeeded;
@@ -239,9 +240,6 @@ fn status_text(status: &JobStatus) -> String {
         Ok(text) => text,
         Err(bytes) => format!("{}, not text", output::bytes(bytes.as_bytes().len() as u64)),
     };
-    let unknown = "no job with this id was enqueued, or it has ended too long ago";
-    let reason =
-        status.reason.clone().or((status.phase == JobPhase::Unknown).then(|| unknown.into()));
     let facts = [
         ("id", Some(status.id.clone())),
         ("phase", Some(status.phase.to_string())),
@@ -249,14 +247,29 @@ fn status_text(status: &JobStatus) -> String {
         ("attempts", status.attempts.map(|attempts| attempts.to_string())),
         ("next try", status.next_try_us.map(time)),
         ("ended", status.ended_us.map(time)),
-        ("reason", reason),
+        ("reason", status.reason.clone()),
         ("progress", status.progress.as_ref().map(value)),
         ("result", status.result.as_ref().map(value)),
+        ("history", status.history_error.as_ref().map(|why| format!("not available now: {why}"))),
     ];
     let line = |(name, text): (&str, Option<String>)| {
         Some(format!("{name:<9} {}", output::escape(&text?)))
     };
-    Vec::from_iter(facts.into_iter().filter_map(line)).join("\n")
+    let history = status.history.iter().flatten().map(attempt_text);
+    Vec::from_iter(facts.into_iter().filter_map(line).chain(history)).join("\n")
+}
+
+fn attempt_text(attempt: &JobAttempt) -> String {
+    let name = format!("attempt {}", attempt.attempt);
+    let Some((started_us, ended_us)) = attempt.started_us.zip(attempt.ended_us) else {
+        return format!("{name:<9} not recorded");
+    };
+    let started = output::time(started_us / 1000);
+    let took = Duration::from_millis(ended_us.saturating_sub(started_us) / 1000);
+    let took = humantime::format_duration(took);
+    let worker = attempt.worker.as_ref().map(|name| format!(" at {name}")).unwrap_or_default();
+    let end = attempt.error.as_ref().map_or("succeeded".into(), |error| format!("failed: {error}"));
+    format!("{name:<9} {}", output::escape(&format!("{started}, for {took}{worker}, {end}")))
 }
 
 /// A bar if the progress states a share, and what the job has reported.

@@ -13,6 +13,7 @@ use super::flow::consumers::{Consumers, Origin};
 use super::flow::rate::Rate;
 use super::flow::replays::Replays;
 use super::jobs::activity::RecentWork;
+use super::jobs::history::{AttemptNotes, Ending};
 use super::jobs::outputs::FullOutputs;
 use super::leases::LeaseActions;
 use super::owner::Owner;
@@ -47,6 +48,7 @@ pub struct Dispatcher {
     pub(super) consumers: Consumers,
     pub(super) workers: Workers,
     pub(super) failure_counts: FailureCounts,
+    pub(super) attempt_notes: AttemptNotes,
     pub(super) queues: BTreeMap<ProxyId, Queue>,
     pub(super) cursors: BTreeMap<ConsumerKey, Cursor>,
     pub(super) by_channel: BTreeMap<ChannelId, BTreeSet<Owner>>,
@@ -86,6 +88,7 @@ impl Dispatcher {
             consumers: Consumers::default(),
             workers: Workers::default(),
             failure_counts: FailureCounts::default(),
+            attempt_notes: AttemptNotes::default(),
             queues: BTreeMap::new(),
             cursors: BTreeMap::new(),
             by_channel: BTreeMap::new(),
@@ -344,7 +347,10 @@ impl Dispatcher {
             if attempts > 0 {
                 queue.failures.count(attempts as u64, Failure::reported(why), true);
             }
-            events.iter().for_each(|range| queue.terminate(view, range, &reason));
+            for range in events.iter() {
+                queue.end_attempts(range, || Ending::Failed(Failure::reported(why)), true);
+                queue.terminate(view, range, &reason);
+            }
         })
     }
 
@@ -631,6 +637,7 @@ impl Dispatcher {
             self.consumers.next_deadline(),
             self.channel_timers.next(),
             self.replays.next_due(),
+            self.attempt_notes.next_due(),
         ];
         times.into_iter().flatten().min()
     }
@@ -691,6 +698,7 @@ impl Dispatcher {
             self.recent_work.note(proxy, queue.unproposed.has_acks(), now);
         }
         self.failure_counts.collect(view, queue, &self.recent_work, now);
+        self.attempt_notes.collect(view, queue, &self.workers, now);
         let used = queue.rate.propose(|| view.rate_used(proxy), now);
         self.lease_actions.rates.extend(used.map(|used| (proxy, used)));
         queue.record_lasting(now);

@@ -96,6 +96,7 @@ pub use content::job::{FilterAction, FilterJob, FilterJobResult, FilterReport};
 pub use dispatcher::Dispatcher;
 pub use explain::{EventState, Explanation, Wait};
 pub use flow::demand::Terms;
+pub use jobs::history::{AttemptNote, Ending};
 pub use pages::{Need, PageRead, Readers, Shares};
 pub use proxy::failures::{Failure, Reasons};
 pub use proxy::{claims::Claim, records::Protected, repeats::Repeat};

@@ -15,6 +15,7 @@ impl Dispatcher {
                 queue.filter.iter_mut().for_each(|filter| filter.delete_text());
             }
         }
+        self.attempt_notes.delete_texts(view, channel);
         let filters = self.indexes.get_mut(&channel).map(|index| &mut index.filters);
         if let Some(error) = filters.and_then(|filters| filters.subscriber_errors.latest.as_mut()) {
             error.message = DELETED_TEXT.into();

@@ -275,6 +275,13 @@ pub struct SlotView {
 }
 
 impl SlotView {
+    /// For a replay, how far its sequence is above that of its original, and otherwise 0.
+    pub(crate) fn since_first(&self) -> u64 {
+        if self.is_replay { self.start.0 } else { 0 }
+    }
+}
+
+impl SlotView {
     /// Whether the event was erased, and so has no payload.
     pub(crate) fn is_erased(&self) -> bool {
         self.size == 0

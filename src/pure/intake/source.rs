@@ -18,6 +18,8 @@ pub enum SourceId {
     Schedules,
     /// The commands that seal and load pages.
     Pages,
+    /// The notes of `job_history`.
+    Attempts,
 }
 
 impl From<SourceId> for u64 {
@@ -33,6 +35,7 @@ impl From<SourceId> for u64 {
             SourceId::Webhooks => (6, 0),
             SourceId::Schedules => (7, 0),
             SourceId::Pages => (8, 0),
+            SourceId::Attempts => (9, 0),
         };
         kind << 56 | number & (u64::MAX >> 8)
     }

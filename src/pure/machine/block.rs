@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Batch, Command, Publish};
-use crate::types::{EventBytes, EventError, LaneId, Payload, Timestamp, limits};
+use crate::types::{ChannelId, EventBytes, EventError, LaneId, Payload, Timestamp, limits};
 
 /// Bytes of the length in front of each event.
 pub const EVENT_PREFIX_BYTES: usize = 4;
@@ -58,6 +58,22 @@ pub fn events(publish: &Publish) -> impl Iterator<Item = Bytes> + '_ {
 }
 
 impl Publish {
+    /// Events that the cluster publishes itself. No real lane has `lane`, so that it identifies them together with
+    /// their sequences from `first_sequence` on.
+    pub fn without_lane(
+        channel: ChannelId,
+        (lane, first_sequence): (LaneId, u64),
+        events: &[EventBytes],
+    ) -> Publish {
+        let mut block = Vec::new();
+        for event in events {
+            block.extend((event.len() as u32).to_le_bytes());
+            block.extend(event.as_bytes());
+        }
+        let count = events.len() as u32;
+        Publish { channel, lane, epoch: 0, first_sequence, count, events: block.into() }
+    }
+
     /// Keeps only the first `count` events.
     pub fn truncate(&mut self, count: u32) {
         let last = Lengths::of(&self.events).take(count as usize).last();

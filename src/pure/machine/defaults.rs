@@ -55,6 +55,7 @@ impl Channel {
     /// The effective QoS of one of its proxies, which has these `defaults`.
     pub(super) fn service(&self, proxy: &Proxy, admin: &Qos, defaults: &Qos) -> ProxyQos {
         let mut service = ProxyQos::with_defaults(proxy.qos(), admin, &self.qos, defaults);
+        service.job_history &= self.is_ordinary();
         let is_any = QosKey::ORDER_POLICY.resolve(&[proxy.qos(), admin, &self.qos]) == 0;
         // A bridge passes priorities on, and the consumers at its other end go by them.
         if is_any && (self.has_old_defaults || is_of_bridge(proxy.name())) {

@@ -137,11 +137,13 @@ impl Machine {
 
 /// `proxies_discard` says whether a proxy has a limit at which it reads the channel's `discard_policy`.
 fn check_channel(change: &Change, proxies_discard: bool) -> Result<(), Rejection> {
-    if change.given(QosKey::INDEX_KEYS) == Some(1) && ChannelQos::new(&change.new).best_effort {
-        return refuse(
-            "index_keys would have no effect, because the channel is best_effort",
-            "use a persistent channel",
-        );
+    for key in [QosKey::INDEX_KEYS, QosKey::JOB_HISTORY] {
+        if change.given(key) == Some(1) && ChannelQos::new(&change.new).best_effort {
+            return refuse(
+                format!("{key} would have no effect, because the channel is best_effort"),
+                "use a persistent channel",
+            );
+        }
     }
     let has_length = change.is_on(QosKey::MAX_QUEUE_LENGTH);
     if change.given(QosKey::REJECT_NEW_EVENTS) == Some(0) && !has_length {

@@ -118,9 +118,9 @@ impl QuotaAccounts {
     fn count(&mut self, channel: &Channel) {
         let id = channel.id();
         let share = self.shares.entry(id).or_insert_with(|| {
-            let mut quotas = Vec::new();
+            let (mut quotas, origin) = (Vec::new(), channel.attempts_origin());
             for (index, quota) in self.all.iter_mut().enumerate() {
-                if quota.spec.covers(channel.name()) {
+                if quota.spec.covers(origin.as_ref().unwrap_or(channel.name())) {
                     quota.channels.insert((0, id));
                     quotas.push(index);
                 }
@@ -253,7 +253,10 @@ impl Machine {
     /// Whether a channel counts towards `max_channels`. Dead letters outlast their channel, and then count
     /// in its place.
     pub(super) fn takes_place(&self, channel: &Channel) -> bool {
-        !channel.is_dead_letters() || (self.has_lost_its_origin(channel) && !self.is_spare(channel))
+        if channel.is_dead_letters() {
+            return self.has_lost_its_origin(channel) && !self.is_spare(channel);
+        }
+        !channel.is_attempts()
     }
 
     /// Whether it is the unused dead-letter channel of a removed channel.

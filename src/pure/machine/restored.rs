@@ -45,7 +45,8 @@ impl Channel {
     fn age_limits(&self) -> impl Iterator<Item = (QosKey, i64)> {
         let limits =
             AGE_PROPERTIES.into_iter().filter_map(|key| Some((key, self.qos().value(key)?)));
-        limits.filter(|(_, ms)| (1..AGE_MAX_MS).contains(ms))
+        // A channel of attempts follows its origin.
+        limits.filter(|(_, ms)| (1..AGE_MAX_MS).contains(ms) && !self.is_attempts())
     }
 
     /// The terms of its predecessors in the state hash.
@@ -93,6 +94,7 @@ impl Machine {
         let now = self.time_offset().log_time(today).max(self.stamp);
         let is_outdated = |channel: &&Channel| {
             !channel.is_system()
+                && !channel.is_attempts()
                 && (channel.is_all_history_old(now) || channel.are_all_last_events_old(now))
         };
         self.channels().filter(is_outdated).map(|channel| channel.name().clone()).collect()

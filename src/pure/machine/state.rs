@@ -77,8 +77,8 @@ pub struct Machine {
     pub(super) names: BTreeMap<Name, ChannelId>,
     /// Best-effort channels, whose events stay in the leader's memory; derived.
     pub(super) best_effort: BTreeSet<ChannelId>,
-    /// The channels whose keys are indexed; derived.
-    pub(super) with_key_index: BTreeSet<ChannelId>,
+    /// The channels with `index_keys` or `job_history`; derived.
+    pub(super) with_index: BTreeSet<ChannelId>,
     /// Not replicated: whether this is the leader's machine for best-effort events.
     pub(super) is_transient: bool,
     /// Not replicated: [`super::SEQUENCE_BLOCK`], except in tests.
@@ -137,7 +137,7 @@ impl Machine {
             with_spent_jobs: BTreeSet::new(),
             names: BTreeMap::new(),
             best_effort: BTreeSet::new(),
-            with_key_index: BTreeSet::new(),
+            with_index: BTreeSet::new(),
             is_transient: false,
             is_redefining: false,
             sequence_block: super::SEQUENCE_BLOCK,
@@ -354,7 +354,7 @@ impl Machine {
 
     /// The channels whose keys are indexed.
     pub fn channels_with_key_index(&self) -> impl Iterator<Item = &Channel> {
-        self.with_key_index.iter().filter_map(|id| self.channel(*id))
+        self.with_index.iter().filter_map(|id| self.channel(*id)).filter(|it| it.indexes_keys())
     }
 
     /// Hash of the whole state, equal on all replicas that applied the same entries. Costs some

@@ -8,6 +8,7 @@ use aqueduct_client::unstable::results;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use crate::core::attempts::job_of_note;
 use crate::core::filter::{Filter, Names, Origin, Subject};
 use crate::core::machine::{Channel, Machine, SubjectKey};
 use crate::types::unstable::read_key;
@@ -25,13 +26,15 @@ pub(crate) enum Role {
     Forwarded,
     /// Workers store results in it.
     Results,
+    /// It has the attempts of the jobs of one of the others.
+    Attempts,
 }
 
 /// A channel that an erasure searches. One of dead letters may come to exist meanwhile, so it has no id.
 #[derive(Debug, Clone)]
 pub(crate) struct Place {
     pub name: Name,
-    /// The channel itself, or the one whose dead letters it has.
+    /// The channel itself, or the one whose dead letters or attempts it has.
     pub base: Name,
     pub role: Role,
 }
@@ -44,6 +47,11 @@ impl Place {
             Place { name: name.clone(), base: name.clone(), role },
             Place { name: name.dead_letter(), base: name.clone(), role: of_letters },
         ]
+    }
+
+    /// Whether its events can be jobs, and not only say something about them.
+    pub fn has_jobs(&self) -> bool {
+        !matches!(self.role, Role::Results | Role::Attempts)
     }
 
     /// Whether Django keeps the records of its tasks in it.
@@ -97,6 +105,8 @@ pub(crate) enum Pass {
     Results,
     /// Django's records of them. They go after the results, which may be found only through them.
     Records,
+    /// The attempts of found jobs, and of those that are gone, because nothing shows whether they are meant.
+    Attempts,
 }
 
 /// The key or the filter of an erasure.
@@ -110,6 +120,8 @@ pub(crate) enum Selection {
 pub(crate) struct Links {
     jobs: BTreeSet<SubjectKey>,
     payloads: BTreeSet<PayloadKey>,
+    /// The jobs by their first sequences.
+    sequences: BTreeSet<SubjectKey>,
 }
 
 impl Links {
@@ -120,6 +132,7 @@ impl Links {
     pub fn add(&mut self, more: Links) {
         self.jobs.extend(more.jobs);
         self.payloads.extend(more.payloads);
+        self.sequences.extend(more.sequences);
     }
 }
 
@@ -152,6 +165,8 @@ pub(crate) struct Judge<'a> {
     pub place: &'a Place,
     /// The events that are meant only if they share their payload with one that was found.
     pub of_unknown_origin: &'a BTreeSet<Seq>,
+    /// The notes about attempts whose jobs are erased, or have left the cluster.
+    pub of_gone_jobs: &'a BTreeSet<Seq>,
 }
 
 impl Judge<'_> {
@@ -170,6 +185,10 @@ impl Judge<'_> {
                 }
                 Pass::Copies => self.links.payloads.contains(payload),
                 Pass::Results | Pass::Records => self.is_of_job(pass, &event.event, &mut found),
+                Pass::Attempts => job_of_note(&event.event).is_none_or(|first| {
+                    let own = job(self.place.base.as_str(), &first.to_string());
+                    self.links.sequences.contains(&own) || self.of_gone_jobs.contains(&event.seq)
+                }),
             };
             if is_meant
                 && self.of_unknown_origin.contains(&event.seq)
@@ -200,7 +219,7 @@ impl Judge<'_> {
         let seq = match self.place.role {
             Role::Own => event.seq,
             Role::Letters => event.dead_letter.as_ref().map_or(event.seq, |letter| letter.seq),
-            Role::Forwarded | Role::Results => 0,
+            Role::Forwarded | Role::Results | Role::Attempts => 0,
         };
         let subject = Subject::new(&event.event, self.origin, seq);
         names.search(&subject);
@@ -221,6 +240,9 @@ impl Judge<'_> {
         let id = event.job_id();
         links.payloads.insert(payload);
         links.jobs.insert(job(self.place.base.as_str(), &id));
+        let seq = event.dead_letter.as_ref().map_or(event.seq, |letter| letter.seq);
+        let first = event.replay_of.unwrap_or(seq).to_string();
+        links.sequences.insert(job(self.place.base.as_str(), &first));
         // A forwarded job has kept its own id, and may have left a failure where it came from.
         if self.place.role == Role::Forwarded
             && event.event.decode().is_ok_and(|event| event.id().is_some())
@@ -299,6 +321,39 @@ pub(crate) fn is_copy<'a>(
     }
     let origin = channel.provenance(first)?.failed_in.as_ref()?;
     Some(queues.any(|queue| *queue == origin.channel))
+}
+
+/// Tells whether a channel still has a job: as it was published, as a replay or as a dead letter.
+pub(crate) struct KeptJobs {
+    /// The first sequences of the replays and the dead letters.
+    copies: BTreeSet<Seq>,
+}
+
+impl KeptJobs {
+    /// `is_erased` names further events that do not count.
+    pub fn of(
+        machine: &Machine,
+        queue: &Channel,
+        is_erased: impl Fn(&Channel, Seq) -> bool,
+    ) -> KeptJobs {
+        let first_of = |channel: &Channel, seq: Seq| {
+            let slot =
+                channel.slot(seq).filter(|slot| !slot.is_erased() && !is_erased(channel, seq))?;
+            Some(channel.first_seq_of_job(seq, &slot))
+        };
+        let replays = queue.replays_from(0).into_iter();
+        let mut copies = BTreeSet::from_iter(replays.filter_map(|seq| first_of(queue, seq)));
+        if let Some(dead) = machine.channel_by_name(&queue.name().dead_letter()) {
+            let own = dead.dead_letters_from(0).filter(|(_, letter)| letter.channel == queue.id());
+            copies.extend(own.filter_map(|(at, _)| first_of(dead, at)));
+        }
+        KeptJobs { copies }
+    }
+
+    /// Whether the job with this first sequence is kept.
+    pub fn has(&self, queue: &Channel, first: Seq) -> bool {
+        queue.has_payload(first) || self.copies.contains(&first)
+    }
 }
 
 fn has_key(event: &EventBytes, key: &str) -> bool {

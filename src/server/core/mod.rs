@@ -5,6 +5,7 @@
 //! chooses. Nothing here knows of HTTP, settings or the command line.
 
 pub mod access;
+pub(crate) mod attempts;
 pub mod consensus;
 pub mod cron;
 pub mod delivery;

@@ -272,6 +272,9 @@ impl Services {
         let help =
             "The longest step of delivery in the last one to two minutes. Clients wait meanwhile.";
         sample.gauge("delivery_longest_step_seconds", help, step.as_secs_f64());
+        let help = "Attempts that job_history has not recorded, because they came faster than they were stored.";
+        let dropped = self.node.sessions.delivery.dropped_attempts();
+        sample.counter("job_history_dropped_attempts_total", help, dropped as f64);
     }
 
     fn replica_metrics(&self, sample: &mut Sample) {

@@ -279,8 +279,7 @@ pub async fn erase_events<'a>(
     let (mut forecast, mut others) = (Forecast::default(), String::new());
     if mode == ErasureMode::WithPreview {
         let found = erase(admin, channel, erasure, if_any, true).await?.value;
-        if found.results + found.forwarded > 0 {
-            let count = found.results + found.forwarded;
+        if let count @ 1.. = found.results + found.forwarded + found.attempts {
             others += &format!("Results and copies in other channels go too: {count} in all. ");
         }
         for name in &found.schedules {

@@ -245,7 +245,7 @@ async fn quote_events(node: &Node) {
 #[tokio::test]
 async fn one_erasure_removes_a_key_from_every_feature_of_a_queue() {
     let node = Node::open().await;
-    let qos = "index_keys=true,retention=forever,keep_last=true,on_same_subject=keep_first";
+    let qos = "index_keys=true,job_history=true,retention=forever,keep_last=true,on_same_subject=keep_first";
     node.run(&format!("channel create orders --qos {qos}")).await;
     store_results(&node).await;
     node.job("running", "").await;

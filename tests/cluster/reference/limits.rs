@@ -54,6 +54,9 @@ fn the_page_of_limits_is_current() {
             KEY_INTERVAL_MS_MAX,
             RESTING_KEYS_MAX,
             JOBS_PER_REQUEST_MAX,
+            JOB_HISTORY_ATTEMPTS_MAX,
+            JOB_HISTORY_BYTES_MAX,
+            JOB_HISTORY_BUFFER_BYTES,
             DEAD_LETTER_REASON_BYTES_MAX
         ]
     );

@@ -210,4 +210,6 @@ table! {
         "maximum number of events that consumers hold, across all clients of the proxy; those that await redelivery do not count; 0: no limit";
     RATE_LIMIT_PER_KEY = 58, since 19, "rate_limit_per_key" "RateLimitPerKey", Domain::KeyRate, default 0, ABOVE_EVENT,
         "maximum rate of deliveries of each key, evenly spaced and including redeliveries; it implies fair_by_key; 0: no limit";
+    JOB_HISTORY = 59, since 19, "job_history" "JobHistory", Domain::Flag, default 0, CHANNEL,
+        "whether every retained job is found by its id at once, and its failed attempts are kept, with their times, workers and errors; retention says for how long";
 }

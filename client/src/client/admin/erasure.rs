@@ -121,7 +121,7 @@ impl<N: Net> AdminClient<N> {
 impl Erased {
     /// The number of erased events in all channels.
     pub fn total(&self) -> u64 {
-        [self.dead_letters, self.forwarded, self.results]
+        [self.dead_letters, self.forwarded, self.results, self.attempts]
             .into_iter()
             .fold(self.erased, u64::saturating_add)
     }
@@ -160,6 +160,7 @@ impl Erased {
         self.dead_letters = self.dead_letters.saturating_add(earlier.dead_letters);
         self.forwarded = self.forwarded.saturating_add(earlier.forwarded);
         self.results = self.results.saturating_add(earlier.results);
+        self.attempts = self.attempts.saturating_add(earlier.attempts);
         self.schedules.splice(..0, earlier.schedules);
         if has_begun_again {
             return;

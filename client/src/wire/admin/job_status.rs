@@ -110,8 +110,8 @@ pub struct JobStatus {
     pub seq: Option<Seq>,
     /// The attempts that have begun, while it is pending or a dead letter.
     pub attempts: Option<u32>,
-    /// The last error of a pending job, or why it has failed or was cancelled. A worker's own words need the
-    /// right to read the job or its results.
+    /// The last error of a pending job, why it has failed or was cancelled, or why its phase is unknown. A worker's
+    /// own words need the right to read the job or its results.
     pub reason: Option<String>,
     /// When its wait ends, in microseconds since the Unix epoch.
     pub next_try_us: Option<u64>,
@@ -121,4 +121,32 @@ pub struct JobStatus {
     pub progress: Option<RetainedEvent>,
     /// The event with the result of a job that has succeeded. It needs the same right.
     pub result: Option<RetainedEvent>,
+    /// Its failed attempts at this proxy, and the one that succeeded after them, oldest first. It needs the
+    /// channel's `job_history`, and the right to read the job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<Vec<JobAttempt>>,
+    /// Why the history is missing although the channel has one, as while the leader builds its index.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history_error: Option<String>,
+}
+
+/// An attempt at a job that has ended. `worker` and `error` are users' text.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct JobAttempt {
+    /// Its number. After a replay or a seek, the numbers begin at 1 again.
+    pub attempt: u32,
+    /// The sequence that the job had then, which a replay changes.
+    pub seq: Seq,
+    /// When the worker got the job, in microseconds since the Unix epoch.
+    pub started_us: Option<u64>,
+    /// When the attempt ended, in microseconds since the Unix epoch.
+    pub ended_us: Option<u64>,
+    /// The name of the worker, if it is known.
+    pub worker: Option<String>,
+    /// Why it failed. `None` if the job was acknowledged.
+    pub error: Option<String>,
+    /// False if only its number and sequence are known, as when the leader failed just after it.
+    pub recorded: bool,
 }

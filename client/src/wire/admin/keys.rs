@@ -160,6 +160,9 @@ pub struct Erased {
     /// The number of events that were erased in channels of results: results, failures, progress, and Django's records.
     #[serde(default)]
     pub results: u64,
+    /// The number of attempts that were erased from the history of the jobs.
+    #[serde(default)]
+    pub attempts: u64,
     /// The channel's schedules that were removed, because their events match.
     #[serde(default)]
     pub schedules: Vec<Name>,

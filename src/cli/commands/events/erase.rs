@@ -47,6 +47,7 @@ fn report(channel: &Name, erased: &Erased) -> String {
         if erased.dry_run { ("erase", "remove") } else { ("erased", "removed") };
     for (count, place) in [
         (erased.results, "in channels of results"),
+        (erased.attempts, "about the attempts of its jobs"),
         (erased.forwarded, "in channels that get its dead letters or moved events"),
     ] {
         lines.extend(

@@ -3,7 +3,7 @@
 use super::list::recorded_failures;
 use crate::dispatch::owner::Owner;
 use crate::dispatch::proxy::window::State;
-use crate::dispatch::{Dispatcher, StateView};
+use crate::dispatch::{Dispatcher, Ending, Failure, StateView};
 use crate::types::{Code, JobState, Outcome, ProxyId, Rejection, Seq, SeqRange, Timestamp};
 
 impl Dispatcher {
@@ -96,6 +96,7 @@ impl Dispatcher {
         }
         queue.block_keys(view, range, is_delivered);
         if is_delivered {
+            queue.end_attempts(range, || Ending::Failed(Failure::reported(&reason)), true);
             queue.terminate(view, range, &reason);
         } else {
             let failures = recorded_failures(view, proxy, seq, now);

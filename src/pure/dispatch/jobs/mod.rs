@@ -2,6 +2,7 @@
 
 pub mod activity;
 mod change;
+pub mod history;
 mod list;
 pub mod outputs;
 pub mod records;

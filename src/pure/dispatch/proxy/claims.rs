@@ -14,7 +14,7 @@ use super::queue::Queue;
 use super::records::Protected;
 use super::window::{State, WindowEntry};
 use crate::dispatch::channel::index::rank;
-use crate::dispatch::{ConsumerKey, Departure, ProxyView, StateView, UserKey, WorkerKey};
+use crate::dispatch::{ConsumerKey, Departure, Ending, ProxyView, StateView, UserKey, WorkerKey};
 use crate::planted::{Bug, planted};
 use crate::types::{ConsumerIdentity, Lease, Seq, SeqRange, SeqRanges, Timestamp, limits};
 
@@ -154,9 +154,13 @@ impl Queue {
             }
             return;
         };
+        let has_failed = entry.attempts.failed > 0;
         entry.attempts.resume();
         self.forget_range(SeqRange::one(seq));
         self.adopt(view, WindowEntry { state, is_lenient: true, ..entry });
+        if has_failed {
+            self.end_attempts(SeqRange::one(seq), || Ending::Resumed, false);
+        }
     }
 
     /// Detaches a consumer whose connection ended through no fault of its own. Its pushed events wait

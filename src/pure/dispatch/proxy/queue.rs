@@ -24,7 +24,7 @@ use crate::dispatch::settle::proposals::Proposals;
 use crate::dispatch::settle::subjects::Subjects;
 use crate::dispatch::settle::type_filter::TypeFilter;
 use crate::dispatch::slice::Slice;
-use crate::dispatch::{Action, ConsumerKey, Departure, ProxyView, StateView, UserKey};
+use crate::dispatch::{Action, ConsumerKey, Departure, Ending, ProxyView, StateView, UserKey};
 use crate::fairness::{Precedence, RoundRobin};
 use crate::planted::{Bug, planted};
 use crate::types::{
@@ -60,6 +60,8 @@ pub(crate) struct Queue {
     pub(crate) ready: BTreeSet<(Rank, Seq)>,
     pub(crate) retries: Retries,
     pub(crate) failures: Failures,
+    /// The attempts that have ended since the last turn, for `job_history`. Each has its entry from before.
+    pub(crate) ended_attempts: Vec<(WindowEntry, Ending)>,
     pub(crate) records: Records,
     /// Events before this sequence may have been delivered before a seek.
     pub(crate) seek_end: Seq,
@@ -165,6 +167,7 @@ impl Queue {
             ready: BTreeSet::new(),
             retries: Retries::default(),
             failures: Failures::default(),
+            ended_attempts: Vec::new(),
             records: Records::default(),
             seek_end: 0,
             cancellations: 0,
@@ -307,6 +310,7 @@ impl Queue {
 
     /// Acknowledges events, even undelivered ones: an earlier leader may have delivered them.
     pub fn ack(&mut self, events: &SeqRanges) {
+        events.iter().for_each(|range| self.end_attempts(range, || Ending::Acked, true));
         self.unproposed.ack(events);
         self.start_settling(events);
     }
@@ -314,6 +318,7 @@ impl Queue {
     /// Like [`Queue::ack`], for an acknowledgement that is committed already.
     pub fn transacted(&mut self, events: &SeqRanges) {
         self.hear_from(None);
+        events.iter().for_each(|range| self.end_attempts(range, || Ending::Acked, true));
         self.start_settling(events);
         self.settled(events);
     }
@@ -608,6 +613,9 @@ impl Queue {
     fn count_failure(&mut self, seq: Seq, again: Redelivery, failure: Failure) -> bool {
         let until = self.time_of(seq, again);
         let max = self.definition.service.max_deliveries;
+        let is_last = |entry: &WindowEntry| max > 0 && entry.attempts.failed >= max - 1;
+        let is_last = self.window.get(seq).is_some_and(is_last);
+        self.end_attempts(SeqRange::one(seq), || Ending::Failed(failure.clone()), is_last);
         let Some(slot) = self.window.get_mut(seq) else { return false };
         // However short the attempt was, the next leader is to know of it.
         slot.has_record |= self.records.is_on;

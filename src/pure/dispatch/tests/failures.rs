@@ -1,4 +1,4 @@
-//! Suspects, the reasons of failures, cancelled jobs, and the names of workers.
+//! Suspects, the reasons of failures and their history, cancelled jobs, and the names of workers.
 
 use super::fake::FakeFacts;
 use crate::dispatch::*;
@@ -70,6 +70,89 @@ impl Rig {
     fn reason(&self, seq: Seq) -> String {
         self.dispatcher.last_failure(PROXY, seq).unwrap().to_string()
     }
+}
+
+impl Rig {
+    fn with_history(events: usize, max_deliveries: u32) -> Rig {
+        let mut rig = Rig::new(events, max_deliveries);
+        let service = rig.facts.proxy(PROXY).unwrap().service;
+        rig.facts.add_proxy(PROXY, ProxyQos { job_history: true, ..service });
+        rig
+    }
+
+    fn ack(&mut self, seq: Seq) {
+        self.dispatcher.ack(&self.facts, PROXY, &SeqRanges::from_iter([seq])).unwrap();
+        self.poll();
+    }
+
+    /// Stores all notes, and gives each as its sequence, its number and its ending.
+    fn notes(&mut self) -> Vec<(Seq, u32, Ending)> {
+        let mut all = Vec::new();
+        loop {
+            let notes = self.dispatcher.propose_attempts(self.now, true);
+            if notes.is_empty() {
+                return all;
+            }
+            self.dispatcher.attempts_stored(true, self.now);
+            all.extend(notes.into_iter().map(|note| (note.seq, note.attempt, note.ending)));
+        }
+    }
+}
+
+fn failed(reason: &str) -> Ending {
+    Ending::Failed(Failure::reported(reason))
+}
+
+#[test]
+fn a_history_has_each_failure_and_the_success_after_one() {
+    let mut rig = Rig::with_history(3, 0);
+    rig.pull(3);
+    rig.ack(1);
+    rig.nack(&[2], "first");
+    rig.dispatcher.term(&rig.facts, PROXY, &SeqRanges::from_iter([3]), "never").unwrap();
+    rig.pull(1);
+    rig.expire();
+    rig.pull(1);
+    rig.ack(2);
+    let expired = Ending::Failed(Failure::LeaseExpired);
+    let expected =
+        [(2, 1, failed("first")), (3, 1, failed("never")), (2, 2, expired), (2, 3, Ending::Acked)];
+    assert_eq!(rig.notes(), expected);
+
+    let mut without = Rig::new(1, 0);
+    without.pull(1);
+    without.nack(&[1], "first");
+    assert_eq!(without.notes(), []);
+}
+
+#[test]
+fn a_history_has_the_first_hundred_attempts_and_the_last() {
+    let mut rig = Rig::with_history(1, 150);
+    while !rig.pull(1).is_empty() {
+        rig.nack(&[1], "again");
+    }
+    let numbers = Vec::from_iter(rig.notes().into_iter().map(|note| note.1));
+    assert_eq!(numbers, Vec::from_iter((1..=100).chain([150])));
+}
+
+#[test]
+fn notes_that_are_refused_wait_within_their_limit_and_the_rest_is_counted() {
+    const JOBS: usize = 8000;
+    let mut rig = Rig::with_history(JOBS, 0);
+    let mut seqs = Vec::new();
+    while seqs.len() < JOBS {
+        seqs.extend(rig.pull(1000));
+    }
+    rig.nack(&seqs, &"x".repeat(500));
+    assert_eq!(rig.dispatcher.propose_attempts(rig.now, false), []);
+    rig.now = rig.dispatcher.next_wakeup().unwrap();
+    assert!(!rig.dispatcher.propose_attempts(rig.now, false).is_empty());
+    rig.dispatcher.attempts_stored(false, rig.now);
+    assert_eq!(rig.notes(), []);
+    assert_eq!(rig.dispatcher.unstored_attempts(PROXY, 1).len(), 1);
+    rig.now = rig.now.plus_millis(100);
+    let (stored, dropped) = (rig.notes().len(), rig.dispatcher.take_dropped_attempts() as usize);
+    assert!(dropped > 0 && stored + dropped == JOBS, "{stored} stored, {dropped} dropped");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::job_history::check_not_attempts;
 use super::qos::check_qos;
 use super::step::Answer;
 use super::subjects::{check_channel_qos, check_proxy_qos};
@@ -90,11 +91,15 @@ impl Machine {
             )
             .hint("delete channels that nobody uses"));
         }
-        Ok(Reply::ChannelCreated { channel: self.add_channel(name.clone(), qos.clone()) })
+        self.check_job_history(name, qos)?;
+        let channel = self.add_channel(name.clone(), qos.clone());
+        self.follow_job_history(name);
+        Ok(Reply::ChannelCreated { channel })
     }
 
     pub(super) fn delete_channel(&mut self, id: ChannelId) -> Answer {
         let channel = self.channel(id).ok_or_else(unknown_channel)?;
+        check_not_attempts(channel)?;
         if *channel.name() == Name::default_channel() {
             let message = "the default channel cannot be deleted";
             return Err(Rejection::new(Code::NotAllowed, message));
@@ -115,9 +120,10 @@ impl Machine {
         self.lose_events_of_letters(id, std::iter::once(SeqRange { first: 0, last: Seq::MAX }));
         if let Some(channel) = self.channels.remove(&id) {
             self.names.remove(channel.name());
+            self.follow_job_history(channel.name());
         }
         self.best_effort.remove(&id);
-        self.with_key_index.remove(&id);
+        self.with_index.remove(&id);
         self.forget_stack_traces(id);
         self.cancelled_jobs.retain(|(channel, _), _| *channel != id);
         self.schedules_mut().retain(|(channel, _), _| *channel != id);
@@ -134,6 +140,7 @@ impl Machine {
         check_qos(request.qos, Level::Proxy, &format!("proxy '{}'", request.name))?;
         check_types(request.types, Side::Consumer)?;
         let found = self.channel(channel).ok_or_else(unknown_channel)?;
+        check_not_attempts(found)?;
         if let Some(proxy) = found.proxy(request.name).and_then(|id| self.proxy(id)) {
             return self.existing(proxy, request);
         }

@@ -55,7 +55,7 @@ impl Machine {
         (0..).zip(events(publish)).filter(|(_, event)| is_late(event)).map(|(i, _)| i).collect()
     }
 
-    fn is_erased_job(&self, queue: &str, seq: Seq) -> bool {
+    pub(super) fn is_erased_job(&self, queue: &str, seq: Seq) -> bool {
         let queue = Name::new(queue).ok().and_then(|name| self.channel_by_name(&name));
         queue.is_some_and(|queue| match queue.slot(seq) {
             Some(slot) => slot.is_erased(),
@@ -130,13 +130,14 @@ impl Machine {
         Ok(Reply::Settled(Settled { settled: sequences.count(), ..Settled::default() }))
     }
 
-    /// Dead letters have the protection and the `allow_erasure` of the channel that they come from.
+    /// Dead letters and attempts have the protection and the `allow_erasure` of the channel that they come from.
     fn check_erasure(&self, id: ChannelId, is_by_key: bool) -> Result<(), Rejection> {
         let Some(channel) = self.channel(id) else { return Ok(()) };
         if channel.is_system() || channel.admission().best_effort {
             return super::append::check_ordinary(channel);
         }
-        let origin = self.origin_of_letters(channel.name()).unwrap_or(channel);
+        let of_attempts = channel.attempts_origin().and_then(|name| self.channel_by_name(&name));
+        let origin = self.origin_of_letters(channel.name()).or(of_attempts).unwrap_or(channel);
         if is_by_key && QosKey::ALLOW_ERASURE.resolve(&[origin.qos()]) != 0 {
             return Ok(());
         }

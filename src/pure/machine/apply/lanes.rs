@@ -78,6 +78,7 @@ struct OpeningUser<'a> {
 impl Machine {
     fn open_lane(&mut self, place: LogPosition, channel: ChannelId, asked: &Opening) -> Answer {
         let found = self.channel(channel).ok_or_else(unknown_channel)?;
+        super::job_history::check_not_attempts(found)?;
         if found.is_dead_letters() {
             return Err(Rejection::new(
                 Code::NotAllowed,

@@ -18,6 +18,7 @@ mod filter;
 mod hosts;
 mod ids;
 mod inactivity;
+mod job_history;
 mod labels;
 mod lanes;
 mod loops;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::job_history::check_not_attempts;
 use super::step::Answer;
 use super::subjects::check_start_times;
 use super::subscribe::check_types;
@@ -43,7 +44,8 @@ crate::machine::commands! { |machine, place|
 }
 
 /// Properties about publishing and history, which do not apply to a dead-letter channel.
-const OF_SUPPLIERS: [QosKey; 26] = [
+const OF_SUPPLIERS: [QosKey; 27] = [
+    QosKey::JOB_HISTORY,
     QosKey::INDEX_KEYS,
     QosKey::ALLOW_ERASURE,
     QosKey::RETENTION,
@@ -85,6 +87,7 @@ impl Machine {
         check_qos(qos, level, &format!("{level} '{name}'"))?;
         check_types(types, side)?;
         let channel = self.channels.get_mut(&id).ok_or_else(unknown_channel)?;
+        check_not_attempts(channel)?;
         if channel.admins.get(side, name).is_some() {
             let message = format!("{level} '{name}' exists in channel '{}'", channel.name());
             return Err(Rejection::new(Code::AdminExists, message));
@@ -144,8 +147,11 @@ impl Machine {
         system::check_settings(target, changes)?;
         let asked = changes.iter().copied().collect();
         check_qos(&asked, found.level, &found.what)?;
+        let channel = self.channel(found.channel).ok_or_else(unknown_channel)?;
+        check_not_attempts(channel)?;
         if let Target::Channel(id) = target {
             self.check_dead_letters(*id, changes)?;
+            self.check_job_history(channel.name(), &asked)?;
             self.check_reliability(*id, changes)?;
         }
         self.check_subject_settings(found.channel, target, changes)
@@ -175,7 +181,11 @@ impl Machine {
                 Arc::make_mut(lane).qos.apply(changes);
             }
         }
-        Ok(self.target_changed(target, found.channel, found.side))
+        let reply = self.target_changed(target, found.channel, found.side);
+        if let Some(name) = self.channel(found.channel).map(|channel| channel.name().clone()) {
+            self.follow_job_history(&name);
+        }
+        Ok(reply)
     }
 
     /// Allows `event_reliability` to change only while the channel is unused: reliable and

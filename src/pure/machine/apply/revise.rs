@@ -86,9 +86,9 @@ impl Machine {
         if channel.admission != admission {
             Arc::make_mut(channel).admission = admission;
         }
-        match channel.indexes_keys() {
-            true => self.with_key_index.insert(id),
-            false => self.with_key_index.remove(&id),
+        match channel.indexes_keys() || channel.has_job_history() {
+            true => self.with_index.insert(id),
+            false => self.with_index.remove(&id),
         };
         match admission.best_effort {
             true => self.best_effort.insert(id),
@@ -116,6 +116,9 @@ fn inherit(proxy: &mut Arc<Proxy>, channel: &Channel, defaults: &Qos) {
     if (proxy.service, proxy.delivery_suspended) != (service, delivery_suspended) {
         let proxy = Arc::make_mut(proxy);
         (proxy.service, proxy.delivery_suspended) = (service, delivery_suspended);
+    }
+    if proxy.settled.has_long_record != service.job_history {
+        Arc::make_mut(proxy).settled.has_long_record = service.job_history;
     }
     let on_error = OnFilterError::resolve(&[&proxy.qos, &admin.qos, &channel.qos, defaults]);
     let is_chosen = channel.chooses_on_filter_error(&proxy.admin, &proxy.qos);

@@ -27,7 +27,8 @@ pub const SYSTEM_BYTES: i64 = 16 << 20;
 const DEDUP_WINDOW_MS: i64 = 3_600_000;
 
 /// The properties by which it never refuses, loses or repeats an announcement.
-const FIXED: [QosKey; 6] = [
+const FIXED: [QosKey; 7] = [
+    QosKey::JOB_HISTORY,
     QosKey::EVENT_RELIABILITY,
     QosKey::REJECT_NEW_EVENTS,
     QosKey::DEDUP_WINDOW,

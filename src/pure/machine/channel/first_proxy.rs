@@ -96,6 +96,7 @@ impl Channel {
     pub(in crate::machine) fn begin_unclaimed(&mut self, includes_earlier: bool) {
         if self.slots.level.follows(OldRule::EventsWaitForNoProxy)
             || self.is_system()
+            || self.is_attempts()
             || self.slots.unclaimed_from().is_some()
             || self.has_named_proxy()
         {

@@ -27,6 +27,16 @@ impl Channel {
         self.qos.value(QosKey::INDEX_KEYS) == Some(1) && self.is_ordinary()
     }
 
+    /// The sequence under which an event was first published: that of the original for a replay, and for a dead
+    /// letter that of its job.
+    pub fn first_seq_of_job(&self, seq: Seq, slot: &Slot) -> Seq {
+        match self.dead_letter(seq) {
+            Some(letter) => letter.seq.saturating_sub(slot.since_first()),
+            None if slot.is_replay() => seq.saturating_sub(slot.since_first()),
+            None => seq,
+        }
+    }
+
     /// The number of its events that were ever erased.
     pub fn erased(&self) -> u64 {
         self.erased
@@ -46,14 +56,10 @@ impl Channel {
         range: Range<Seq>,
         only: Option<OrderKey>,
     ) -> Result<KeyedEvents, Seq> {
-        let Some(first) = self.next_retained(range.start).filter(|first| *first < range.end) else {
-            return Ok(KeyedEvents { events: Vec::new(), next: range.end });
-        };
-        let sealed = self.sealed_from(first).next().map_or(Seq::MAX, |next| next.page.range.first);
-        if sealed <= first {
-            return Err(first);
+        let Range { start: first, end: next } = self.first_in_memory(range)?;
+        if first == next {
+            return Ok(KeyedEvents { events: Vec::new(), next });
         }
-        let next = range.end.min(sealed).min(first.saturating_add(limits::PAGE_EVENTS));
         let events = match only {
             Some(key) => {
                 let seqs = self.slots.with_key(key, SeqRange { first, last: next - 1 });
@@ -65,6 +71,47 @@ impl Channel {
             }
         };
         Ok(KeyedEvents { events, next })
+    }
+
+    /// The records of the first events of a range that have payloads, and the sequence that follows them.
+    ///
+    /// # Errors
+    /// The first retained event, if its page is sealed and is not `page`.
+    pub fn first_slots(
+        &self,
+        range: Range<Seq>,
+        page: Option<&PageRecords>,
+    ) -> Result<(Vec<(Seq, Slot)>, Seq), Seq> {
+        let (mut slots, next) = match self.first_in_memory(range.clone()) {
+            Ok(span) => {
+                let slots = self.slots_from(span.start).take_while(|(seq, _)| *seq < span.end);
+                (Vec::from_iter(slots), span.end)
+            }
+            Err(first) => {
+                let page = page.filter(|page| page.get(first).is_some()).ok_or(first)?;
+                let slots = page.iter().filter(|(seq, _)| (first..range.end).contains(seq));
+                let slots = Vec::from_iter(slots);
+                let next = slots.last().map_or(first, |(seq, _)| *seq) + 1;
+                (slots, next)
+            }
+        };
+        slots.retain(|(seq, slot)| !slot.is_erased() && self.retains(*seq));
+        Ok((slots, next))
+    }
+
+    /// At most a page of sequences, from the first retained one of a range up to the next sealed page.
+    ///
+    /// # Errors
+    /// That first sequence, if its page is sealed.
+    fn first_in_memory(&self, range: Range<Seq>) -> Result<Range<Seq>, Seq> {
+        let Some(first) = self.next_retained(range.start).filter(|first| *first < range.end) else {
+            return Ok(range.end..range.end);
+        };
+        let sealed = self.sealed_from(first).next().map_or(Seq::MAX, |next| next.page.range.first);
+        if sealed <= first {
+            return Err(first);
+        }
+        Ok(first..range.end.min(sealed).min(first.saturating_add(limits::PAGE_EVENTS)))
     }
 
     /// Whether an event from `since` on, other than a replay, has this hash, or the records in memory cannot tell quickly.

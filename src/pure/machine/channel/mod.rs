@@ -174,7 +174,10 @@ impl Channel {
 
     /// Whether suppliers publish to it and its events are persistent. Only such a channel has dead letters.
     pub fn is_ordinary(&self) -> bool {
-        !(self.is_system() || self.is_dead_letters() || self.admission.best_effort)
+        !(self.is_system()
+            || self.is_dead_letters()
+            || self.is_attempts()
+            || self.admission.best_effort)
     }
 
     /// Events accepted, dead letters included. Counted, not derived from `next_seq`.

@@ -104,7 +104,7 @@ impl Channel {
 
     /// Whether it can get new pages. The others need the record of each event at any moment.
     pub(crate) fn can_seal(&self) -> bool {
-        self.is_ordinary() && !self.tracks_subjects()
+        (self.is_ordinary() || self.is_attempts()) && !self.tracks_subjects()
     }
 
     /// The ranges that would make new pages of about `events` events, the oldest first.

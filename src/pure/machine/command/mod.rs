@@ -651,6 +651,12 @@ pub enum Command {
         record: Box<KeyRecord>,
         expires_in_ms: u64,
     },
+    /// Appends notes to channels of attempts.
+    NoteAttempts {
+        notes: Vec<Publish>,
+        /// The sequence of each note's job.
+        jobs: Vec<Seq>,
+    },
 }
 }
 

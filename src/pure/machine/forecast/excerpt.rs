@@ -1,6 +1,6 @@
 //! The part of the state that a change concerns, so that its trial costs the same in a cluster of any size.
 //!
-//! A channel is tied to its dead-letter channel, and to all that share a quota with it. Bridges, users and the
+//! A channel is tied to its dead letters and its attempts, and to all that share a quota with it. Bridges, users and the
 //! definitions of quotas and schedules are in every excerpt. A command that is not listed here is tried on the whole state.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,8 +119,10 @@ impl Machine {
             if tied.len() > most {
                 return None;
             }
-            let name = self.channel(id)?.name();
-            for partner in [name.dead_letter(), name.without_dead_letter()] {
+            let channel = self.channel(id)?;
+            let name = channel.name();
+            let partners = [name.dead_letter(), name.without_dead_letter(), name.attempts()];
+            for partner in partners.into_iter().chain(channel.attempts_origin()) {
                 waiting.extend(self.names.get(&partner));
             }
             for quota in self.quotas_of(id) {
@@ -171,7 +173,7 @@ impl Machine {
             restricted_lanes: entries(&self.restricted_lanes, lanes.keys()),
             erasures: entries(&self.erasures, names.keys()),
             best_effort: ids.intersection(&self.best_effort).copied().collect(),
-            with_key_index: ids.intersection(&self.with_key_index).copied().collect(),
+            with_index: ids.intersection(&self.with_index).copied().collect(),
             channels,
             proxies,
             lanes,

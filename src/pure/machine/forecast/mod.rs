@@ -223,7 +223,8 @@ impl Comparison<'_> {
     }
 
     fn step_of_channel(&self, channel: &Channel) -> usize {
-        self.causes.step(&[Subject::Channel(channel.id()), Subject::Quota])
+        let origin = channel.attempts_origin().and_then(|name| self.before.channel_by_name(&name));
+        self.causes.step(&[Subject::Channel(origin.unwrap_or(channel).id()), Subject::Quota])
     }
 }
 

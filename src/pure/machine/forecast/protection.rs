@@ -52,7 +52,9 @@ impl Trial {
     fn refusal_of_loss(&self, loss: &ExpectedLoss) -> Option<(usize, Rejection)> {
         let name = loss.channel.as_ref().filter(|_| loss.events != Some(0))?;
         let origin = name.as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX);
-        let names = [Some(name.clone()), origin.map(|origin| Name::made(origin.into()))];
+        let of_attempts = self.before.channel_by_name(name).and_then(Channel::attempts_origin);
+        let names =
+            [Some(name.clone()), origin.map(|origin| Name::made(origin.into())), of_attempts];
         let mut channels =
             names.iter().flatten().filter_map(|name| self.before.channel_by_name(name));
         let channel = channels.find(|channel| channel.has_loss_protection())?;

@@ -21,6 +21,9 @@ use crate::types::{Counts, Outcome, Seq, SeqRange};
 const FILTERED_WINDOW: u64 = if cfg!(test) { 6 } else { 65_536 };
 /// The most runs of expired, discarded, dead-lettered and skipped events in one record.
 const RARE_RUNS_MAX: usize = if cfg!(test) { 4 } else { 1024 };
+/// The same two limits in a channel with `job_history`. The record then takes at most 4 MiB.
+const LONG_FILTERED_WINDOW: u64 = 1 << 24;
+const LONG_RARE_RUNS_MAX: usize = 65_536;
 
 /// The most runs of other outcomes that one list of acked events passes over.
 const PASSED_MAX: usize = 4096;
@@ -85,7 +88,7 @@ struct Runs {
 }
 
 impl Runs {
-    fn push(&mut self, range: SeqRange, outcome: Outcome) {
+    fn push(&mut self, range: SeqRange, outcome: Outcome, max: usize) {
         if let Some((last, same)) = self.runs.back_mut()
             && *same == outcome
             && last.last.checked_add(1) == Some(range.first)
@@ -93,7 +96,7 @@ impl Runs {
             last.last = range.last;
             return;
         }
-        if self.runs.len() >= RARE_RUNS_MAX
+        while self.runs.len() >= max
             && let Some((oldest, _)) = self.runs.pop_front()
         {
             self.complete_from = oldest.last.saturating_add(1);
@@ -122,11 +125,16 @@ impl OutcomeRecord {
 
     /// Records events that the floor has passed. The calls for `filtered` must ascend, and so must
     /// those for the rare outcomes.
-    pub fn push(&mut self, range: SeqRange, outcome: Outcome) {
+    pub fn push(&mut self, range: SeqRange, outcome: Outcome, is_long: bool) {
+        let (window, runs_max) = if is_long {
+            (LONG_FILTERED_WINDOW, LONG_RARE_RUNS_MAX)
+        } else {
+            (FILTERED_WINDOW, RARE_RUNS_MAX)
+        };
         match outcome {
             Outcome::Acked => {}
-            Outcome::Filtered => self.filtered.push(range, FILTERED_WINDOW),
-            _ => self.rare.push(range, outcome),
+            Outcome::Filtered => self.filtered.push(range, window),
+            _ => self.rare.push(range, outcome, runs_max),
         }
     }
 
@@ -145,12 +153,14 @@ impl OutcomeRecord {
             return RecordedOutcome::Known(outcome);
         }
         let is_possible = |outcome: &Outcome| {
-            let (complete_from, recorded) = match outcome {
-                Outcome::Acked => return counts.get(Outcome::Acked) > 0,
-                Outcome::Filtered => (self.filtered.complete_from, self.filtered.events.len()),
-                _ => (self.rare.complete_from, self.rare.count(*outcome)),
-            };
-            seq < complete_from && counts.get(*outcome) > recorded
+            let all = counts.get(*outcome);
+            match outcome {
+                Outcome::Acked => all > 0,
+                Outcome::Filtered => {
+                    seq < self.filtered.complete_from && all > self.filtered.events.len()
+                }
+                _ => seq < self.rare.complete_from && all > self.rare.count(*outcome),
+            }
         };
         let possible: Vec<Outcome> = Outcome::ALL.into_iter().filter(is_possible).collect();
         match possible[..] {

@@ -36,6 +36,9 @@ pub(crate) struct Settled {
     /// Serialized in a separate snapshot section, which builds before protocol version 13 lack.
     #[serde(skip)]
     pub record: OutcomeRecord,
+    /// Whether the record has the limits of `job_history`; derived.
+    #[serde(skip)]
+    pub has_long_record: bool,
 }
 
 impl Settled {
@@ -47,6 +50,7 @@ impl Settled {
             above: SeqSet::default(),
             others: BTreeMap::new(),
             record: OutcomeRecord::new(floor),
+            has_long_record: false,
         }
     }
 
@@ -194,7 +198,7 @@ impl Settled {
     pub fn settle(&mut self, range: SeqRange, outcome: Outcome) {
         self.counts.add(outcome, range.len());
         if range.first == self.floor {
-            self.record.push(range, outcome);
+            self.record.push(range, outcome, self.has_long_record);
             self.floor = range.last + 1;
             self.absorb();
             return;
@@ -228,16 +232,16 @@ impl Settled {
 
     /// Copies the outcomes from the floor up to `last`, which ends a run, to the record.
     fn record_through(&mut self, last: Seq) {
-        let mut rare = Vec::new();
+        let (mut rare, is_long) = (Vec::new(), self.has_long_record);
         for (&outcome, set) in &self.others {
             let runs = set.runs().take_while(|run| run.first <= last);
             match outcome {
-                Outcome::Filtered => runs.for_each(|run| self.record.push(run, outcome)),
+                Outcome::Filtered => runs.for_each(|run| self.record.push(run, outcome, is_long)),
                 _ => rare.extend(runs.map(|run| (run, outcome))),
             }
         }
         rare.sort();
-        rare.into_iter().for_each(|(run, outcome)| self.record.push(run, outcome));
+        rare.into_iter().for_each(|(run, outcome)| self.record.push(run, outcome, is_long));
     }
 
     fn border(&self, seq: Seq, outcome: Outcome, border: Border) -> u64 {

@@ -17,6 +17,7 @@ pub mod filters;
 mod first_proxy;
 mod given_values;
 mod hosts;
+mod job_history;
 mod keys;
 mod labels_and_keys;
 mod lanes;

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use fastrand::Rng;
 
 use super::{Costs, HOUR, Leader, plain_from};
-use crate::dispatch::{Action, Attachment, ConsumerKey, Departure, Mode};
+use crate::dispatch::{Action, Attachment, AttemptNote, ConsumerKey, Departure, Mode};
 use crate::machine::tests::subjects::{
-    CHANNEL, add_proxy, channel, event, next_publish, world_with,
+    CHANNEL, add_proxy, channel, configure, event, next_publish, world_with,
 };
 use crate::machine::{Channel, Command, Page, Proxy, Target};
 use crate::machine_pair::MachinePair;
@@ -186,6 +186,14 @@ impl Leader {
         (Vec::from_iter(machine.proxies(CHANNEL).map(ledger)), letters, retained, found.erased())
     }
 
+    /// The attempts that `job_history` has noted since the last call.
+    fn take_attempts(&mut self) -> Vec<AttemptNote> {
+        let mut notes = self.dispatcher.propose_attempts(self.now, true);
+        self.dispatcher.attempts_stored(true, self.now);
+        notes.sort_by_key(|note| (note.proxy, note.seq, note.attempt));
+        notes
+    }
+
     /// Lets all consumers leave and all events start. Only the two chunks at the ends may then exceed the budget.
     fn check_budget(&mut self) {
         self.fail_over();
@@ -298,6 +306,9 @@ fn compare(seed: u64) -> Result<Costs, String> {
             let target = Target::Channel(CHANNEL);
             twin.world.apply(Command::ChangeQos { target, settings }).unwrap();
         }
+        if seed % 4 == 1 {
+            configure(&mut twin.world, &[(QosKey::JOB_HISTORY, 1)]);
+        }
     }
     for number in 0..STEPS {
         let step = if seed % 3 == 2 && number % 8 == 7 {
@@ -311,7 +322,7 @@ fn compare(seed: u64) -> Result<Costs, String> {
         };
         let [sealing, plain] = twins.each_mut().map(|twin| {
             twin.take(step.clone());
-            (std::mem::take(&mut twin.received), twin.outcome())
+            (std::mem::take(&mut twin.received), twin.outcome(), twin.take_attempts())
         });
         if sealing != plain {
             let machine = &twins[1].world.machine;

@@ -44,6 +44,7 @@ pub(super) struct Shared {
     subscribers: Mutex<BTreeMap<ChannelId, usize>>,
     pub blocked_schedules: Mutex<Arc<BlockedSchedules>>,
     pub longest_step: LongestStep,
+    pub dropped_attempts: AtomicU64,
 }
 
 /// What a transaction depends on, and who gets its result.
@@ -215,6 +216,11 @@ impl Handle {
     /// The schedules whose due event could not be published at the last try.
     pub(crate) fn blocked_schedules(&self) -> Arc<BlockedSchedules> {
         self.shared.blocked_schedules.lock().clone()
+    }
+
+    /// How many attempts `job_history` has not recorded at this node, because its buffer was full.
+    pub fn dropped_attempts(&self) -> u64 {
+        self.shared.dropped_attempts.load(Ordering::Relaxed)
     }
 
     /// The longest step of the delivery task in the last one to two minutes. `now` is monotonic.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -15,6 +16,7 @@ use super::outbox::Outbox;
 use super::request::{Request, SessionId, SessionKind};
 use super::sweep::Sweep;
 use super::{cron, filter_job, pages};
+use crate::core::attempts::Proposal;
 use crate::core::dispatch::{Departure, Explanation, FilterJobResult};
 use crate::core::intake::SourceId;
 use crate::core::machine::{Command, Reply, Transact, TransactionResult};
@@ -22,7 +24,7 @@ use crate::core::pager::{PagePlace, Pager, TaskEnd};
 use crate::support::env::Runtime;
 use crate::support::log::info;
 use crate::support::planted::{Bug, planted};
-use crate::types::{ChannelId, ProxyId, Rejection, Seq, Tenure, Timestamp, limits};
+use crate::types::{ChannelId, LaneId, ProxyId, Rejection, Seq, Tenure, Timestamp, limits};
 
 /// Requests taken before the next poll.
 const ROUND_REQUESTS: usize = 1024;
@@ -58,6 +60,7 @@ fn create<C: Cluster, E: Runtime>(cluster: C, env: E) -> (Task<C, E>, Handle) {
         driver: None,
         overtaken: false,
         next_token: 1,
+        next_note: 1,
         sweep: Sweep::new(Timestamp(0)),
         pager: Pager::new(Timestamp(0)),
         has_schedule_timer: false,
@@ -73,6 +76,8 @@ enum Completion {
     Proposal(u64, Result<Reply, Rejection>),
     FilterJob(Tenure, FilterJobResult),
     Page(Tenure, PagePlace, TaskEnd),
+    /// Whether the proposed notes about attempts are stored.
+    Attempts(Tenure, bool),
     Transaction {
         session: SessionId,
         kind: TransactionKind,
@@ -107,6 +112,8 @@ struct Task<C: Cluster, E> {
     /// The machine has applied a later tenure, so another leader delivers now.
     overtaken: bool,
     next_token: u64,
+    /// The lane sequence of the next note about an attempt.
+    next_note: u64,
     sweep: Sweep,
     pager: Pager,
     /// Whether this tenure's timer for schedules runs. The first schedule starts it.
@@ -304,7 +311,10 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 self.cluster
                     .read(|machine| self.pager.ended(machine, dispatcher, (place, end), now));
             }
-            Completion::FilterJob(..) | Completion::Page(..) => {}
+            Completion::Attempts(tenure, is_stored) if tenure == driver.tenure() => {
+                driver.dispatcher_mut().attempts_stored(is_stored, now);
+            }
+            Completion::FilterJob(..) | Completion::Page(..) | Completion::Attempts(..) => {}
             Completion::Transaction { session, kind, acks, channels, outcome } => {
                 let result = driver.end_transaction(&acks, &channels, outcome, now);
                 self.answer_transaction(session, kind, result);
@@ -570,6 +580,7 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
         } else {
             carry_out();
         }
+        self.store_attempts(now);
         self.seal_and_load(now);
         if self.sweep.due() <= now {
             let active = || self.driver.as_mut().map(Driver::take_active).unwrap_or_default();
@@ -579,6 +590,30 @@ impl<C: Cluster, E: Runtime> Task<C, E> {
                 self.cluster.submit(SourceId::Housekeeping.into(), command, Box::new(log_expired));
             }
         }
+    }
+
+    fn store_attempts(&mut self, now: Timestamp) {
+        let Some(driver) = &mut self.driver else { return };
+        let tenure = driver.tenure();
+        let dispatcher = driver.dispatcher_mut();
+        if let dropped @ 1.. = dispatcher.take_dropped_attempts() {
+            self.shared.dropped_attempts.fetch_add(dropped, Ordering::Relaxed);
+        }
+        let notes = dispatcher.propose_attempts(now, self.handovers > 0);
+        if notes.is_empty() {
+            return;
+        }
+        // No entry has a command at this position, so no real lane has this id.
+        let lane = LaneId { index: tenure.0, position: u32::MAX - 1 };
+        let proposal = self.cluster.read(|machine| Proposal::new(machine, &notes));
+        let command = proposal.command(lane, &mut self.next_note);
+        let completions = self.completions_in.clone();
+        let done = move |outcome| {
+            let is_stored = matches!(outcome, Ok(Reply::Done));
+            // The task may have ended meanwhile.
+            let _ = completions.send(Completion::Attempts(tenure, is_stored));
+        };
+        self.cluster.submit(SourceId::Attempts.into(), command, Box::new(done));
     }
 
     fn seal_and_load(&mut self, now: Timestamp) {

@@ -1,10 +1,11 @@
-//! Keeps the index of keys up with the applied state. It reads only records, and no events.
+//! Keeps the index up with the applied state. For keys, it reads only records, and no events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Keys, Source, Store};
+use super::ids::channel_of;
+use super::{Keys, Source, Store, tables};
 use crate::core::machine::{Channel, KeyedEvents, Machine};
 use crate::core::storage::key_index::{MERGE_BYTES_MAX, Marks};
 use crate::support::env::Runtime;
@@ -32,7 +33,10 @@ impl<S: Source> Keys<S> {
         loop {
             let pause = self.index_some(&mut retries).await.unwrap_or(IDLE_PAUSE);
             if !pause.is_zero() {
-                self.source.env().sleep(pause).await;
+                tokio::select! { biased;
+                    () = self.index.wanted.notified() => {}
+                    () = self.source.env().sleep(pause) => {}
+                }
             }
         }
     }
@@ -72,8 +76,7 @@ impl<S: Source> Keys<S> {
         let index = &self.index;
         self.open_store().await?;
         let indexed = |machine: &Machine| {
-            let channels = machine.channels_with_key_index();
-            (machine.applied(), BTreeSet::from_iter(channels.map(Channel::id)))
+            (machine.applied(), BTreeSet::from_iter(tables(machine).map(|(table, _)| table)))
         };
         let (applied, channels) = self.source.read(indexed);
         if applied < index.state.lock().applied {
@@ -150,26 +153,30 @@ impl<S: Source> Keys<S> {
         state.write_at.get_or_insert(self.source.env().monotonic() + REMOVAL_PAUSE);
     }
 
-    /// Buffers the entries of a channel's next records. Returns whether it was behind by more than those.
-    async fn index_next(&self, channel: ChannelId, retries: &mut Retries) -> Option<bool> {
-        let index = &self.index;
+    /// Buffers the entries of a table's next events. Returns whether it was behind by more than those.
+    async fn index_next(&self, table: ChannelId, retries: &mut Retries) -> Option<bool> {
+        let (index, channel) = (&self.index, channel_of(table));
         let (mark, generation) = {
             let state = index.state.lock();
-            (state.marks.get(&channel).copied().unwrap_or(0), state.generation)
+            (state.marks.get(&table).copied().unwrap_or(0), state.generation)
         };
         let end = self.source.read(|machine| machine.channel(channel).map_or(0, Channel::next_seq));
         if mark >= end {
             return Some(false);
         }
-        let KeyedEvents { mut events, next } =
-            match self.keyed_events(channel, mark..end, None).await {
-                Ok(found) => found,
-                Err(why) => {
-                    retries.insert(channel, self.source.env().monotonic() + STALL_PAUSE);
-                    index.state.lock().stalls.insert(channel, why);
-                    return Some(false);
-                }
-            };
+        let found = if table == channel {
+            self.keyed_events(channel, mark..end, None).await
+        } else {
+            self.read_ids(channel, mark..end).await
+        };
+        let KeyedEvents { mut events, next } = match found {
+            Ok(found) => found,
+            Err(why) => {
+                retries.insert(table, self.source.env().monotonic() + STALL_PAUSE);
+                index.state.lock().stalls.insert(table, why);
+                return Some(false);
+            }
+        };
         if planted(Bug::MarkAhead) {
             events.pop();
         }
@@ -177,23 +184,26 @@ impl<S: Source> Keys<S> {
         let buffer = move || {
             let lock = || Some(keys.index.state.lock()).filter(|now| now.generation == generation);
             for part in events.chunks(ENTRIES_PER_LOCK) {
-                Arc::make_mut(&mut lock()?.buffer).0.entry(channel).or_default().extend(part);
+                Arc::make_mut(&mut lock()?.buffer).0.entry(table).or_default().extend(part);
             }
             let mut state = lock()?;
-            state.marks.insert(channel, next);
-            state.stalls.remove(&channel);
+            state.marks.insert(table, next);
+            state.stalls.remove(&table);
             state.unwritten += next - mark;
             Some(next < end)
         };
-        self.source.env().blocking(buffer).await?
+        let is_behind = self.source.env().blocking(buffer).await?;
+        index.advanced.notify_waiters();
+        is_behind
     }
 
     async fn write(&self) -> Option<()> {
         let index = &self.index;
         let (generation, entries, marks) = self.source.read(|machine| {
             let state = index.state.lock();
-            let floor =
-                |id: &ChannelId| machine.channel(*id).map_or(Seq::MAX, Channel::first_retained);
+            let floor = |id: &ChannelId| {
+                machine.channel(channel_of(*id)).map_or(Seq::MAX, Channel::first_retained)
+            };
             let channels = state.marks.iter().map(|(id, mark)| (*id, floor(id)..*mark)).collect();
             let marks =
                 Marks { cluster: self.source.cluster_id(), applied: machine.applied(), channels };

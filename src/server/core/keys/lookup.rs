@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aqueduct_client::unstable::Room;
 
+use super::ids::{Naming, channel_of};
 use super::{Keys, Source};
 use crate::core::machine::{Channel, KeyedEvents, Machine, PageRecords, Slot};
 use crate::core::storage::key_index::Query;
@@ -19,8 +20,8 @@ use crate::types::{
 const BUILD_WAIT: Duration = Duration::from_secs(2);
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 /// One step reads events until it has this many, or this many bytes.
-const STEP_EVENTS_MAX: usize = 256;
-const STEP_BYTES_TARGET: u64 = 1 << 20;
+pub(super) const STEP_EVENTS_MAX: usize = 256;
+pub(super) const STEP_BYTES_TARGET: u64 = 1 << 20;
 /// The candidates for a version that are fetched at once. Nearly always, the first is the one. Erased events stay
 /// in the index, so the number grows with each round.
 const VERSION_CANDIDATES: RangeInclusive<usize> = 8..=16_384;
@@ -45,14 +46,16 @@ impl KeyEvents {
     }
 }
 
-/// One key's lookup, with the mark that it relies on.
-struct Lookup<'a> {
-    channel: ChannelId,
-    key: &'a str,
-    mark: Seq,
-    generation: u64,
+/// The lookup of one key or id, with the mark that it relies on.
+pub(super) struct Lookup<'a> {
+    pub channel: ChannelId,
+    /// The channel itself for a key, and its table of ids for an id.
+    pub table: ChannelId,
+    pub key: &'a str,
+    pub mark: Seq,
+    pub generation: u64,
     /// Whether it also finds the replays of the key's events.
-    finds_replays: bool,
+    pub finds_replays: bool,
 }
 
 impl<S: Source> Keys<S> {
@@ -222,7 +225,7 @@ impl<S: Source> Keys<S> {
             return Err(Rejection::new(Code::BadRequest, message).hint(hint));
         }
         let state = self.index.state.lock();
-        let behind = state.behind(channel);
+        let behind = state.behind(channel.id(), channel);
         if behind <= limits::UNINDEXED_EVENTS_MAX {
             return Ok(());
         }
@@ -235,30 +238,38 @@ impl<S: Source> Keys<S> {
             .unwrap_or_else(|| not_ready(&progress, behind)))
     }
 
-    fn begin_lookup<'a>(&self, channel: ChannelId, key: &'a str) -> Lookup<'a> {
+    pub(super) fn begin_lookup<'a>(&self, table: ChannelId, key: &'a str) -> Lookup<'a> {
         let state = self.index.state.lock();
-        let mark = state.marks.get(&channel).copied().unwrap_or(0);
-        Lookup { channel, key, mark, generation: state.generation, finds_replays: false }
+        let mark = state.marks.get(&table).copied().unwrap_or(0);
+        Lookup {
+            channel: channel_of(table),
+            table,
+            key,
+            mark,
+            generation: state.generation,
+            finds_replays: false,
+        }
     }
 
     /// Up to `max` sequences that the index has for the key's hash, from one end of a range below the mark.
     /// In ascending order, fewer than `max` mean that the range has no more. In descending order only an empty
     /// list means that, because buffered entries are returned without the stored ones.
-    async fn candidates(
+    pub(super) async fn candidates(
         &self,
         lookup: &Lookup<'_>,
         range: Range<Seq>,
         is_descending: bool,
         max: usize,
     ) -> Result<Vec<Seq>, Rejection> {
-        let Lookup { channel, generation, .. } = *lookup;
+        let Lookup { channel, table, generation, .. } = *lookup;
         let first =
             self.source.read(|machine| find(machine, channel).map(Channel::first_retained))?;
         let range = range.start.max(first)..range.end;
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        let query = Query { channel, key: OrderKey::of(lookup.key), range, is_descending, max };
+        let query =
+            Query { channel: table, key: OrderKey::of(lookup.key), range, is_descending, max };
         let withdrawn = || not_ready("has just begun again", 0);
         // The buffer comes first, because its entries move into the store.
         let mut found = self.index.state.lock().buffer.find(&query);
@@ -278,7 +289,7 @@ impl<S: Source> Keys<S> {
     }
 
     /// Takes candidates from the front, as far as they lie in one page and up to `max` events, and reads them.
-    async fn read_candidates(
+    pub(super) async fn read_candidates(
         &self,
         lookup: &Lookup<'_>,
         candidates: &mut &[Seq],
@@ -296,21 +307,21 @@ impl<S: Source> Keys<S> {
             find(machine, channel)
                 .map(|channel| slots_of(lookup, channel, records, candidates, max))
         })?;
-        Room::reserve(slots.iter().map(|(_, slot)| slot.size as usize).sum())?;
-        let keys = Vec::from_iter(slots.iter().map(|(_, slot)| slot.key()));
+        Room::reserve(slots.iter().map(|(_, slot, _)| slot.size as usize).sum())?;
+        let keys = Vec::from_iter(slots.iter().map(|(_, slot, _)| slot.key()));
         let cached: Option<Vec<_>> =
             keys.iter().map(|key| self.source.cached_payload(*key).map(Ok)).collect();
         let payloads = match cached {
             Some(payloads) => payloads,
             None => self.source.payloads(keys).await,
         };
-        for ((seq, slot), payload) in slots.into_iter().zip(payloads) {
+        for ((seq, slot, naming), payload) in slots.into_iter().zip(payloads) {
+            let is_meant = |payload: &Payload| match naming {
+                Some(naming) => naming.name(payload) == lookup.key,
+                None => read_key(payload.event.as_bytes()).as_deref() == Some(lookup.key),
+            };
             match payload {
-                Ok(payload)
-                    if read_key(payload.event.as_bytes()).as_deref() == Some(lookup.key) =>
-                {
-                    found.events.push((seq, slot, payload));
-                }
+                Ok(payload) if is_meant(&payload) => found.events.push((seq, slot, payload)),
                 Ok(_) => {}
                 Err(why) => found.unreadable.push((seq, why)),
             }
@@ -340,7 +351,7 @@ fn slots_of(
     records: Option<&PageRecords>,
     candidates: &[Seq],
     max: usize,
-) -> (Vec<(Seq, Slot)>, usize) {
+) -> (Vec<(Seq, Slot, Option<Naming>)>, usize) {
     let mut slots = Vec::new();
     let mut bytes = 0;
     for (taken, &seq) in candidates.iter().enumerate() {
@@ -355,18 +366,19 @@ fn slots_of(
         };
         if !slot.is_erased() && (lookup.finds_replays || !slot.is_replay()) {
             bytes += u64::from(slot.size);
-            slots.push((seq, slot));
+            let naming = (lookup.table != lookup.channel).then(|| Naming::of(channel, seq, &slot));
+            slots.push((seq, slot, naming));
         }
     }
     (slots, candidates.len())
 }
 
-fn find(machine: &Machine, id: ChannelId) -> Result<&Channel, Rejection> {
+pub(super) fn find(machine: &Machine, id: ChannelId) -> Result<&Channel, Rejection> {
     let gone =
         || Rejection::new(Code::UnknownChannel, "the channel was removed during the request");
     machine.channel(id).ok_or_else(gone)
 }
 
-fn not_ready(progress: &str, behind: u64) -> Rejection {
+pub(super) fn not_ready(progress: &str, behind: u64) -> Rejection {
     Cause::IndexBuilding { behind }.rejection_with(progress)
 }

@@ -1,4 +1,4 @@
-//! Finds the events of a key. Every node keeps the index, and the leader answers from it.
+//! Finds the events of a key, and with `ids` the jobs with an id. Every node keeps the index, and the leader answers from it.
 //!
 //! ```text
 //! sequences:  stored entries │ buffered entries │ records of the machine
@@ -10,6 +10,7 @@
 
 mod absences;
 mod follow;
+mod ids;
 mod lookup;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,12 +74,16 @@ pub(crate) struct Index {
     state: Mutex<State>,
     /// The store may have files to merge.
     written: Notify,
+    /// A lookup waits for the newest ids.
+    wanted: Notify,
+    /// A mark has moved.
+    advanced: Notify,
     absences: absences::Absences,
 }
 
 #[derive(Default)]
 struct State {
-    /// For each channel, the sequence before which no entry is missing.
+    /// For the keys of each channel and for each table of ids, the sequence before which no entry is missing.
     marks: BTreeMap<ChannelId, Seq>,
     buffer: Arc<Entries>,
     /// The events that the marks have passed since the last write.
@@ -108,11 +113,17 @@ impl State {
         *self = State { generation: self.generation + 1, store, ..State::default() };
     }
 
-    /// How many of a channel's sequences lie beyond its mark.
-    fn behind(&self, channel: &Channel) -> u64 {
-        let mark = self.marks.get(&channel.id()).copied().unwrap_or(0);
+    /// How many of a channel's sequences lie beyond the mark of a table.
+    fn behind(&self, table: ChannelId, channel: &Channel) -> u64 {
+        let mark = self.marks.get(&table).copied().unwrap_or(0);
         channel.next_seq().saturating_sub(mark.max(channel.first_retained()))
     }
+}
+
+/// What is to be indexed: the id of each table, with its channel.
+fn tables(machine: &Machine) -> impl Iterator<Item = (ChannelId, &Channel)> {
+    let of_keys = machine.channels_with_key_index().map(|channel| (channel.id(), channel));
+    of_keys.chain(machine.channels_with_id_index().map(|it| (ids::table_of_ids(it.id()), it)))
 }
 
 impl Index {
@@ -121,6 +132,8 @@ impl Index {
             store,
             state: Mutex::default(),
             written: Notify::new(),
+            wanted: Notify::new(),
+            advanced: Notify::new(),
             absences: Default::default(),
         }
     }
@@ -162,19 +175,22 @@ impl<S: Source> Keys<S> {
         Keys { source, index }
     }
 
-    /// The channels that have `index_keys`.
+    /// The indexed channels. Of one with both keys and ids, it reports what is further behind.
     pub(crate) fn progress(&self) -> Vec<KeyIndexState> {
         let lacks_room = !self.has_room();
         self.source.read(|machine| {
             let state = self.index.state.lock();
-            let describe = |channel: &Channel| KeyIndexState {
+            let describe = |(table, channel): (ChannelId, &Channel)| KeyIndexState {
                 channel: channel.name().clone(),
                 events: channel.next_seq().saturating_sub(channel.first_retained()),
-                behind: state.behind(channel),
-                obstacle: (state.stalls.get(&channel.id()).map(|why| why.message.clone()))
+                behind: state.behind(table, channel),
+                obstacle: (state.stalls.get(&table).map(|why| why.message.clone()))
                     .or_else(|| lacks_room.then(|| "it waits for free disk space".into())),
             };
-            machine.channels_with_key_index().map(describe).collect()
+            let mut all = Vec::from_iter(tables(machine).map(describe));
+            all.sort_by(|a, b| a.channel.cmp(&b.channel).then(b.behind.cmp(&a.behind)));
+            all.dedup_by(|a, b| a.channel == b.channel);
+            all
         })
     }
 

@@ -171,6 +171,9 @@ impl LaterErasures {
     /// An erasure is about a name. So it also concerns a channel that had the name in the restored moment.
     fn note_search(&mut self, before: Option<&Machine>, id: ChannelId) {
         let Some(named) = before.unwrap_or(&self.moment).channel(id) else { return };
+        if named.is_attempts() {
+            return;
+        }
         let base = named.name().without_dead_letter();
         let before = before.filter(|_| !self.explained.contains(&base));
         for name in [base.dead_letter(), base] {

@@ -117,10 +117,9 @@ impl State {
         page_metrics(&self.pages, sample);
         key_index_metrics(&self.unindexed, self.key_index_bytes, sample);
         proxies.activity_metrics(&self.activities, sample);
-        for channel in machines
-            .all_channels()
-            .filter(|channel| !channel.is_system() && !channel.is_dead_letters())
-        {
+        for channel in machines.all_channels().filter(|channel| {
+            !channel.is_system() && !channel.is_dead_letters() && !channel.is_attempts()
+        }) {
             limits::metrics(machines.of(channel.id()), channel, &self.clients, sample);
         }
     }

@@ -27,7 +27,7 @@ impl AdminContext {
         turn.run(move || read(state.machines())).await
     }
 
-    /// Summarizes all channels but `@system`, by name.
+    /// Summarizes all channels but `@system` and those of attempts, by name.
     pub(super) async fn channel_list(&self) -> ChannelList {
         ChannelList { channels: self.read_copy(|machines| report::entries(&machines)).await }
     }

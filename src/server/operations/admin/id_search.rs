@@ -21,7 +21,8 @@ const RUNS_MAX: usize = 16;
 
 /// What the index of one proxy says about an id.
 pub(super) struct IdSearch {
-    proxy: ProxyId,
+    /// `None` if the index has all retained events.
+    proxy: Option<ProxyId>,
     /// The indexed events that may have the id.
     matches: BTreeSet<Seq>,
     /// The first sequence that the index has not passed.
@@ -40,10 +41,12 @@ impl AdminContext {
         let (proxy, proxy_name) = self.read_state(|machines| {
             let channel = machines.replicated().channel_by_name(name)?.id();
             let machine = machines.of(channel);
+            let has_history = machine.channel(channel)?.has_job_history();
             let events = machine.channel(channel)?.retained().events;
             // The index of the proxy that is furthest behind has the most events.
             let proxy = machine.proxies(channel).max_by_key(|proxy| machine.pending(proxy))?;
-            let fits = events.min(machine.pending(proxy) + HISTORY_MAX) <= ENTRIES_MAX as u64;
+            let fits = has_history
+                || events.min(machine.pending(proxy) + HISTORY_MAX) <= ENTRIES_MAX as u64;
             (fits && events.min(span) > FEW_EVENTS).then(|| (proxy.id(), proxy.name().clone()))
         })?;
         let asked = Box::pin(self.with_id((name, &proxy_name), Part::Events, &id));
@@ -54,6 +57,7 @@ impl AdminContext {
             && self.replica().status().damage.suspects.is_empty();
         // For a filter, a replay or a dead letter without an id has its own sequence as one.
         let matches = found.seqs.into_iter().chain(id.parse::<Seq>().ok()).collect();
+        let proxy = Some(proxy).filter(|_| !found.covers_history);
         is_complete.then_some(IdSearch { proxy, matches, end: found.end })
     }
 }
@@ -61,8 +65,12 @@ impl AdminContext {
 impl IdSearch {
     /// The first retained event from a sequence on that may have the id.
     pub fn next_candidate(&self, machine: &Machine, channel: &Channel, from: Seq) -> Option<Seq> {
+        let Some(proxy) = self.proxy else {
+            let all = |first| Some(SeqRange { first, last: Seq::MAX });
+            return self.first_not_ruled_out(from, |seq| channel.next_retained(seq), all);
+        };
         // After a seek or a removal, the index may have been that of another proxy.
-        let proxy = machine.proxy(self.proxy).filter(|proxy| proxy.channel() == channel.id());
+        let proxy = machine.proxy(proxy).filter(|proxy| proxy.channel() == channel.id());
         let Some(proxy) = proxy else { return channel.next_retained(from) };
         let newest = channel.next_seq().saturating_sub(HISTORY_MAX);
         let indexed_run = |seq: Seq| {
@@ -98,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_search_reads_only_the_matches_and_the_events_that_are_not_indexed() {
-        let search = IdSearch { proxy: ProxyId(1), matches: [5, 700, 800].into(), end: 999 };
+        let search = IdSearch { proxy: Some(ProxyId(1)), matches: [5, 700, 800].into(), end: 999 };
         let retained = |from: Seq| (from.max(1)..=1000).find(|seq| *seq != 700);
         let runs = [SeqRange { first: 3, last: 500 }, SeqRange { first: 502, last: Seq::MAX }];
         let indexed_run = |from: Seq| {

@@ -281,7 +281,10 @@ fn is_listed(machines: &MachinePair, principal: &Principal, channel: &Channel) -
     let origin = name.as_str().strip_suffix(limits::DEAD_LETTER_SUFFIX);
     let origin =
         origin.and_then(|name| machines.replicated().channel_by_name(&Name::new(name).ok()?));
-    sees(name) && !name.is_system() && !origin.is_some_and(|origin| sees(origin.name()))
+    sees(name)
+        && !name.is_system()
+        && !channel.is_attempts()
+        && !origin.is_some_and(|origin| sees(origin.name()))
 }
 
 fn summary(machines: &MachinePair, channel: &Channel) -> ChannelSummary {

@@ -229,7 +229,8 @@ pub fn entries(machines: &MachinePair) -> Vec<ChannelEntry> {
         proxies_hidden: false,
         best_effort: channel.admission().best_effort,
     };
-    let listed = machines.all_channels().filter(|channel| !channel.is_system());
+    let listed =
+        machines.all_channels().filter(|channel| !channel.is_system() && !channel.is_attempts());
     let mut entries: Vec<_> = listed.map(entry).collect();
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     entries

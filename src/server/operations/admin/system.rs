@@ -1,6 +1,5 @@
 //! The leader's side of `@system`: publishes the nodes' events, after its own election.
 
-use bytes::BufMut;
 use serde_json::json;
 
 use super::context::AdminContext;
@@ -80,18 +79,7 @@ impl AdminContext {
 }
 
 fn command(tenure: Tenure, first_sequence: u64, events: &[EventBytes]) -> Command {
-    let mut block = Vec::new();
-    for event in events {
-        block.put_u32_le(event.len() as u32);
-        block.put_slice(event.as_bytes());
-    }
-    Command::Announce(Publish {
-        channel: ChannelId::SYSTEM,
-        // The place of the command that began the tenure, which no real lane has.
-        lane: LaneId { index: tenure.0, position: 0 },
-        epoch: 0,
-        first_sequence,
-        count: events.len() as u32,
-        events: block.into(),
-    })
+    // The place of the command that began the tenure, which no real lane has.
+    let lane = LaneId { index: tenure.0, position: 0 };
+    Command::Announce(Publish::without_lane(ChannelId::SYSTEM, (lane, first_sequence), events))
 }

@@ -542,6 +542,7 @@ impl Model {
             Command::ChangeUserWithAppend { .. } | Command::RecordStackTrace(_) => {
                 unreachable!("`stack_traces.rs` tests it")
             }
+            Command::NoteAttempts { .. } => unreachable!("`job_history.rs` tests it"),
             Command::ReleaseHold => unreachable!("`restored.rs` tests it"),
             Command::NoteErasure(_) => unreachable!("`erasure_notes.rs` tests it"),
             Command::AddUserWithValidity { .. }

@@ -107,7 +107,7 @@ async fn get_job_status(
                 caller.admin().job_status(&channel, &proxy, &job, results, Duration::ZERO).await?
             }
         };
-        ok(&warned(job_status_report(&answer), warnings))
+        ok(&warned(job_status_report(&answer, &proxy), warnings))
     })
     .await
 }

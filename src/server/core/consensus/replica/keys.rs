@@ -12,7 +12,7 @@ use crate::core::consensus::peer::links::LinkKind;
 use crate::core::consensus::peer::rpc::{Request, Response};
 use crate::core::consensus::raft::config::RaftRuntime;
 use crate::core::keys::{Keys, Source};
-use crate::core::machine::{Channel, Machine, PageRecords};
+use crate::core::machine::{Machine, PageRecords};
 use crate::support::env::Runtime;
 use crate::types::{ChannelId, ClusterId, NodeId, Payload, PayloadKey, Rejection, Seq};
 
@@ -28,7 +28,8 @@ impl<E: RaftRuntime> Replica<E> {
     /// The other voters that say soon that they are building an index. They would refuse lookups as leaders.
     pub(in crate::core::consensus) async fn voters_building_keys(&self) -> BTreeSet<NodeId> {
         let mut voters = self.members();
-        let has_index = self.read(|machine| machine.channels().any(Channel::indexes_keys));
+        let has_index = self
+            .read(|machine| machine.channels().any(|it| it.indexes_keys() || it.has_job_history()));
         voters.retain(|info| has_index && info.voter && info.member.id != self.me());
         let ask = |voter: MemberInfo| async move {
             let link = self.links().get(&voter.member, LinkKind::Heartbeat);

@@ -2,7 +2,7 @@
 //!
 //! Webhooks are stopped first, and their open requests get time to end, while other consumers go on.
 //! Then all durable consumers are stopped, and every open lease is recorded. The node is ready when
-//! those records and the settlements made before them are committed.
+//! those records, the settlements made before them and the notes of `job_history` are committed.
 
 use super::Driver;
 use crate::core::dispatch::ConsumerKey;
@@ -40,7 +40,7 @@ impl Driver {
     }
 
     pub(in crate::core::delivery) fn is_ready_to_hand_over(&self) -> bool {
-        matches!(self.handover, Some(Handover::Ready))
+        matches!(self.handover, Some(Handover::Ready)) && !self.dispatcher.is_storing_attempts()
     }
 
     /// The time at which the handover goes on without further input.

@@ -6,7 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use aqueduct_client::unstable::results;
 
 use super::{LaterErasures, ReadPayload};
-use crate::core::erasure::{Destinations, Judge, Links, Pass, Place, Role, Selection, is_copy};
+use crate::core::attempts::job_of_note;
+use crate::core::erasure::{
+    Destinations, Judge, KeptJobs, Links, Pass, Place, Role, Selection, is_copy,
+};
 use crate::core::filter::{Names, Origin, Subject};
 use crate::core::listing::as_listed;
 use crate::core::machine::{Channel, ErasureNote, Machine, Page, Slot};
@@ -133,6 +136,7 @@ impl LaterErasures {
             self.repeat(&repeated.queues(queue, &destinations), repeated, read, &mut gone)?;
         }
         self.follow_links(read, &mut gone)?;
+        self.follow_attempts(read, &mut gone)?;
         Ok(gone)
     }
 
@@ -171,8 +175,16 @@ impl LaterErasures {
                 let events = [(as_listed(moment, channel, &listed_origin, event), slot.key())];
                 for (text, selection) in repeated.selections_for(&events[0].0.event, pass) {
                     let (origin, place) = (&origin, &place);
-                    let judge =
-                        Judge { selection, links: &links, queue, origin, place, of_unknown_origin };
+                    let (links_so_far, of_gone_jobs) = (&links, &BTreeSet::new());
+                    let judge = Judge {
+                        selection,
+                        links: links_so_far,
+                        queue,
+                        origin,
+                        place,
+                        of_unknown_origin,
+                        of_gone_jobs,
+                    };
                     let found = judge.judge(pass, &events);
                     let (is_meant, is_trusted) =
                         (found.events.contains(seq), !mistyped.contains(text));
@@ -269,6 +281,30 @@ impl LaterErasures {
                 }
                 Ok(())
             })?;
+        }
+        Ok(())
+    }
+
+    /// Finds the attempts of erased jobs, and of those that the moment lacks, in the channels that were searched.
+    fn follow_attempts(&self, read: &ReadPayload, gone: &mut Gone) -> Result<(), OfflineError> {
+        let moment = &self.moment;
+        for queue in self.searched.keys().filter_map(|id| moment.channel(*id)) {
+            let Some(attempts) = moment.attempts_of(queue.name()) else { continue };
+            let is_erased = |channel: &Channel, seq: Seq| {
+                let found = [self.events.get(&channel.id()), gone.erased.get(&channel.id())];
+                found.into_iter().flatten().any(|seqs| seqs.contains(seq))
+            };
+            let kept = KeptJobs::of(moment, queue, is_erased);
+            let mut notes = SeqRanges::new();
+            self.visit_gone(attempts, read, &mut |seq, slot| {
+                let is_kept = |first| kept.has(queue, first) && !is_erased(queue, first);
+                if !slot.is_erased() && !job_of_note(&read(slot.key())?.event).is_some_and(is_kept)
+                {
+                    notes.insert(seq);
+                }
+                Ok(())
+            })?;
+            gone.erased.entry(attempts.id()).or_default().insert_all(&notes);
         }
         Ok(())
     }

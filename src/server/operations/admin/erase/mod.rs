@@ -8,6 +8,7 @@ mod places;
 mod search;
 mod work;
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,11 +25,14 @@ use super::qos::find_channel;
 use super::rejections::unexpected_reply;
 use super::scan::off_runtime;
 use crate::core::access::Principal;
-use crate::core::erasure::{Judge, Pass, Place, Role, Selection};
+use crate::core::attempts::job_of_note;
+use crate::core::erasure::{Judge, KeptJobs, Pass, Place, Role, Selection};
 use crate::core::filter::Origin;
 use crate::core::machine::{Channel, Command, ErasureNote, Machine, Reply};
-use crate::types::{ChannelId, Code, Name, Rejection, Seq, SeqRange, SeqRanges, limits};
-use crate::wire::admin::{Erased, Erasure, ErasureCursor};
+use crate::types::{
+    ChannelId, Code, Name, PayloadKey, Rejection, Seq, SeqRange, SeqRanges, limits,
+};
+use crate::wire::admin::{Erased, Erasure, ErasureCursor, RetainedEvent};
 
 /// A request ends with the step that passes this time.
 const REQUEST_TIME_TARGET: Duration = Duration::from_secs(1);
@@ -303,6 +307,7 @@ impl Request {
             machine.channel_by_name(&place.name).map(|channel| (channel.id(), channel.next_seq()))
         });
         let Some((channel, end)) = found else { return };
+        self.work.kept_jobs = None;
         let from = self.work.searched.insert((channel, pass), end).unwrap_or(0);
         self.work.do_next((from < end).then_some(Step::Read(place, pass, channel, from..end)));
     }
@@ -319,6 +324,7 @@ impl Request {
             admin.replica().read(|machine| admin.origin_and_first(machine, &self.name));
         let sought = (&*self.selection, &self.work.reach);
         let page = admin.read_erasable(sought, (role, pass), channel, range).await?;
+        let of_gone_jobs = self.of_gone_jobs(&place, &page.events);
         let (selection, links) = (self.selection.clone(), self.work.links.clone());
         let (queue, judged, events) = (self.name.clone(), place.clone(), page.events);
         let of_unknown_origin = page.of_unknown_origin;
@@ -331,18 +337,19 @@ impl Request {
                 origin: &origin,
                 place: &judged,
                 of_unknown_origin: &of_unknown_origin,
+                of_gone_jobs: &of_gone_jobs,
             };
             judge.judge(pass, &events)
         })
         .await?;
 
         // The other passes read the same events again.
-        if matches!(pass, Pass::Selected | Pass::Results) {
+        if matches!(pass, Pass::Selected | Pass::Results | Pass::Attempts) {
             for mut event in page.unreadable {
                 if role != Role::Own {
                     event.reason = format!("{} (in channel '{}')", event.reason, place.name);
                 }
-                self.work.keeps_held |= pass == Pass::Results;
+                self.work.keeps_held |= pass != Pass::Selected;
                 self.result.unreadable.push(event);
             }
         }
@@ -372,12 +379,35 @@ impl Request {
             }
             // Such a record may be all that leads to an unreadable result.
             Pass::Records if self.work.keeps_held => {}
-            Pass::Copies | Pass::Results | Pass::Records => {
+            Pass::Copies | Pass::Results | Pass::Records | Pass::Attempts => {
                 let is_any = !found.events.is_empty();
                 self.work.do_next(is_any.then_some(Step::Erase(role, channel, found.events)));
             }
         }
         Ok(())
+    }
+
+    /// Those of the notes in a channel of attempts whose jobs are erased, or have left the cluster.
+    fn of_gone_jobs(
+        &mut self,
+        place: &Place,
+        notes: &[(RetainedEvent, PayloadKey)],
+    ) -> BTreeSet<Seq> {
+        let kept = &mut self.work.kept_jobs;
+        self.admin.replica().read(|machine| {
+            let queue =
+                machine.channel_by_name(&place.base).filter(|_| place.role == Role::Attempts);
+            let Some(queue) = queue else { return BTreeSet::new() };
+            let mut is_gone = |first: Seq| {
+                !queue.has_payload(first)
+                    && !kept
+                        .get_or_insert_with(|| KeptJobs::of(machine, queue, |_, _| false))
+                        .has(queue, first)
+            };
+            let gone =
+                notes.iter().filter(|(note, _)| job_of_note(&note.event).is_some_and(&mut is_gone));
+            gone.map(|(note, _)| note.seq).collect()
+        })
     }
 
     fn note_unseen(&mut self, unseen: Option<Vec<String>>) {
@@ -394,7 +424,7 @@ impl Request {
         mut events: SeqRanges,
     ) -> Result<(), Rejection> {
         let count = if self.result.dry_run {
-            if matches!(role, Role::Forwarded | Role::Results) {
+            if matches!(role, Role::Forwarded | Role::Results | Role::Attempts) {
                 let counted = self.work.counted.entry(channel).or_default();
                 events.remove_all(counted);
                 counted.insert_all(&events);
@@ -413,6 +443,7 @@ impl Request {
             Role::Letters => &mut self.result.dead_letters,
             Role::Forwarded => &mut self.result.forwarded,
             Role::Results => &mut self.result.results,
+            Role::Attempts => &mut self.result.attempts,
         } += count;
         Ok(())
     }

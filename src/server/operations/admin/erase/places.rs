@@ -63,7 +63,7 @@ impl Reach {
 
     /// The channels in which the erased events can be jobs. The first is the one that the erasure names.
     pub fn queues(&self) -> impl Iterator<Item = &Name> {
-        let of_jobs = self.places.iter().filter(|place| place.role != Role::Results);
+        let of_jobs = self.places.iter().filter(|place| place.has_jobs());
         of_jobs.filter(|place| place.name == place.base).map(|place| &place.name)
     }
 
@@ -83,10 +83,14 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
-    /// Adds a channel with its dead letters, and lists the ways by which its events leave the cluster.
+    /// Adds a channel with its dead letters and attempts, and lists the ways by which its events leave the cluster.
     fn add(&mut self, name: &Name, role: Role) {
         self.reach.places.extend(Place::both(name, role));
         let machine = self.machine;
+        if let Some(attempts) = machine.attempts_of(name) {
+            let (name, base) = (attempts.name().clone(), name.clone());
+            self.reach.places.push(Place { name, base, role: Role::Attempts });
+        }
         for channel in [machine.channel_by_name(name), machine.channel_by_name(&name.dead_letter())]
         {
             channel.into_iter().for_each(|channel| self.list_exits(channel, role));

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::places::Reach;
+use crate::core::attempts::key_of_notes;
 use crate::core::cron;
 use crate::core::erasure::{Pass, Role, Selection, is_copy};
 use crate::core::filter::{Names, Subject};
@@ -13,7 +14,7 @@ use crate::operations::admin::context::AdminContext;
 use crate::operations::admin::qos::find_channel;
 use crate::operations::admin::scan::{Candidates, Criteria, off_runtime};
 use crate::types::unstable::read_key;
-use crate::types::{ChannelId, Name, PayloadKey, Rejection, Seq};
+use crate::types::{ChannelId, Name, OrderKey, PayloadKey, Rejection, Seq};
 use crate::wire::admin::{RetainedEvent, UnreadableEvent};
 
 /// Some events of a channel.
@@ -48,6 +49,9 @@ impl AdminContext {
     ) -> Result<Page, Rejection> {
         if let (Selection::Key(key), Role::Own | Role::Letters) = (selection, role) {
             return self.read_with_key(id, key, range).await;
+        }
+        if let (Selection::Key(key), Role::Attempts) = (selection, role) {
+            return self.read_with_key(id, &key_of_notes(OrderKey::of(key)), range).await;
         }
         let is_of_copies = role == Role::Forwarded && pass == Pass::Selected;
         let mut of_unknown_origin = BTreeSet::new();

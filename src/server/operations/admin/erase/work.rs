@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::places::Reach;
-use crate::core::erasure::{Links, Pass, Place, Role};
+use crate::core::erasure::{KeptJobs, Links, Pass, Place, Role};
 use crate::types::{ChannelId, Seq, SeqRanges};
 use crate::wire::admin::ErasureCursor;
 
@@ -62,6 +62,8 @@ pub(super) struct Work {
     pub searched: BTreeMap<(ChannelId, Pass), Seq>,
     /// What a dry run has counted in the channels that it searches more than once.
     pub counted: BTreeMap<ChannelId, SeqRanges>,
+    /// The jobs of the channel whose attempts are being searched, once a note has needed them.
+    pub kept_jobs: Option<KeptJobs>,
     /// Whether a linked event may be unreadable. The held events then stay, so that a repeat can find it.
     pub keeps_held: bool,
     /// Whether nothing has shown yet that there ever was a channel with this name.
@@ -77,8 +79,10 @@ impl Work {
     pub fn new((channel, request): (ChannelId, u64), reach: Reach, is_by_key: bool) -> Work {
         let mut steps = VecDeque::from_iter(reach.has_schedules.then_some(Step::Schedules));
         steps.push_back(Step::Round(0));
-        let with_texts = |place: &&Place| reach.has_texts && place.role != Role::Results;
+        let with_texts = |place: &&Place| reach.has_texts && place.has_jobs();
         steps.extend(reach.places.iter().filter(with_texts).cloned().map(Step::Texts));
+        // The leader may have stored an error of an erased job until its texts were deleted.
+        steps.extend(reach.with(Role::Attempts).map(|it| Step::Search(it.clone(), Pass::Attempts)));
         Work {
             channel,
             request,
@@ -87,6 +91,7 @@ impl Work {
             links: Arc::default(),
             searched: BTreeMap::new(),
             counted: BTreeMap::new(),
+            kept_jobs: None,
             keeps_held: false,
             is_unknown: false,
             held: Vec::new(),
@@ -108,7 +113,7 @@ impl Work {
         if done >= ROUNDS_MAX || (done >= ROUNDS_MIN && !has_found) {
             return;
         }
-        let of_jobs = self.reach.places.iter().filter(|place| place.role != Role::Results);
+        let of_jobs = self.reach.places.iter().filter(|place| place.has_jobs());
         let mut steps =
             Vec::from_iter(of_jobs.map(|place| Step::Search(place.clone(), Pass::Selected)));
         if !self.is_by_key {
@@ -161,7 +166,8 @@ impl Work {
         let passes = copies
             .map(|place| (place, Pass::Copies))
             .chain(self.reach.with(Role::Results).map(|place| (place, Pass::Results)))
-            .chain(self.with_records().map(|place| (place, Pass::Records)));
+            .chain(self.with_records().map(|place| (place, Pass::Records)))
+            .chain(self.reach.with(Role::Attempts).map(|place| (place, Pass::Attempts)));
         passes.map(|(place, pass)| Step::Search(place.clone(), pass)).collect()
     }
 

@@ -11,6 +11,8 @@ pub(in crate::operations::admin) struct Candidate {
     pub fate: Fate,
     /// The sequence under which it was first published, if its event says.
     pub first: Option<Seq>,
+    /// The sequence under which its attempts are kept.
+    pub noted_as: Seq,
 }
 
 /// What has become of a job.
@@ -55,6 +57,9 @@ pub(super) fn candidate(
         channel.retains(seq).then_some(seq)
     };
     let dead = dead_letters_of(machine, channel);
+    let of_letter =
+        dead.zip(letter).and_then(|(dead, at)| Some(dead.first_seq_of_job(at, &dead.slot(at)?)));
+    let noted_as = first.or(of_letter).unwrap_or(seq);
     let letter = dead.zip(letter).and_then(|(dead, at)| {
         let letter = dead.dead_letter(at)?;
         let accepted_us = dead.accepted_since(at).map(|time| machine.calendar().date(time).0);
@@ -94,7 +99,7 @@ pub(super) fn candidate(
         _ if is_noted => Fate::Cancelled,
         _ => letter.unwrap_or(Fate::Unknown),
     };
-    Some(Candidate { seq, fate, first })
+    Some(Candidate { seq, fate, first, noted_as })
 }
 
 /// The job that has the sequence `named`, or its replay. If none has it, a pending job wins, and then the latest.
@@ -121,9 +126,9 @@ mod tests {
     #[test]
     fn a_sequence_chooses_among_the_jobs_with_an_id_and_their_replays() {
         use Fate::{Acked, Cancelled, LetterGone, Pending};
-        let job = |seq, fate| Candidate { seq, fate, first: Some(seq) };
-        let replay = |seq, fate| Candidate { seq, fate, first: Some(1) };
-        let gone = |seq, fate| Candidate { seq, fate, first: None };
+        let job = |seq, fate| Candidate { seq, fate, first: Some(seq), noted_as: seq };
+        let replay = |seq, fate| Candidate { seq, fate, first: Some(1), noted_as: seq };
+        let gone = |seq, fate| Candidate { seq, fate, first: None, noted_as: seq };
         for (candidates, named, chosen) in [
             (vec![], Some(1), None),
             (vec![job(1, Acked), job(2, Cancelled)], None, Some(2)),

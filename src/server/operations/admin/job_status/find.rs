@@ -41,6 +41,8 @@ pub(in crate::operations::admin) struct Found {
     pub pending: Vec<Seq>,
     /// Why a pending job with the id may have been missed.
     pub unreadable: Option<Rejection>,
+    /// Why the index of `job_history` has not answered.
+    pub(super) obstacle: Option<Rejection>,
     /// The job's result or failure.
     pub(super) outcome: Option<Stored>,
 }
@@ -208,6 +210,13 @@ impl AdminContext {
                 |job: &&Candidate| job.fate == Fate::Pending || of.spent().contains(job.seq);
             Ok(candidates.iter().filter(is_pending).map(|job| job.seq).collect())
         })?;
-        Ok(Some(Found { id: id.into(), job, pending, unreadable: unread_event, outcome }))
+        Ok(Some(Found {
+            id: id.into(),
+            job,
+            pending,
+            unreadable: unread_event,
+            obstacle: events.obstacle,
+            outcome,
+        }))
     }
 }

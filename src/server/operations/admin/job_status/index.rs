@@ -1,5 +1,7 @@
 //! The leader's indexes of the ids of jobs. The first question for an id reads the events, and later ones read
 //! only those that are new. A replicated index would keep every backlog in memory.
+//!
+//! A channel with `job_history` has its ids in the nodes' index on disk, and needs these only while that is behind.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -12,7 +14,7 @@ use parking_lot::Mutex;
 use crate::core::machine::{Channel, DeadLetter, Machine, Proxy};
 use crate::operations::admin::context::AdminContext;
 use crate::operations::admin::scan::{Candidates, Criteria, off_runtime};
-use crate::types::{Name, ProxyId, Rejection, Seq, SeqRange, limits};
+use crate::types::{ChannelId, Name, ProxyId, Rejection, Seq, SeqRange, limits};
 use crate::wire::admin::RetainedEvent;
 
 /// The entries of all indexes, at 16 bytes each. Each question reads the events that are beyond it.
@@ -86,6 +88,10 @@ pub(in crate::operations::admin) struct Matches {
     pub end: Seq,
     /// A pending event or a dead letter that cannot be read, and may have the id.
     pub unreadable: Option<Seq>,
+    /// Whether the search has covered all retained events, and not only the pending and the newest.
+    pub covers_history: bool,
+    /// Why the index of `job_history` has not answered.
+    pub obstacle: Option<Rejection>,
 }
 
 impl IdIndexes {
@@ -197,10 +203,22 @@ impl AdminContext {
         part: Part,
         id: &str,
     ) -> Result<Matches, Rejection> {
-        let (proxy_id, end) = self.read_proxy(channel, proxy, |machine, channel, proxy| {
-            let covered = Covered::new(machine, channel, proxy, part);
-            Ok((proxy.id(), covered.map_or(0, |covered| covered.channel.next_seq())))
-        })?;
+        let (proxy_id, end, stored) =
+            self.read_proxy(channel, proxy, |machine, channel, proxy| {
+                let searched = Covered::new(machine, channel, proxy, part).map(|it| it.channel);
+                let stored = searched.filter(|_| channel.has_job_history()).map(Channel::id);
+                Ok((proxy.id(), searched.map_or(0, Channel::next_seq), stored))
+            })?;
+        let stored = match stored {
+            Some(table) => {
+                Some(self.in_stored_index((channel, proxy), part, (table, end), id).await)
+            }
+            None => None,
+        };
+        let obstacle = match stored.transpose() {
+            Ok(Some(found)) => return Ok(found),
+            other => other.err(),
+        };
         let shared = self.id_indexes().get((proxy_id, part));
         let mut index = shared.index.lock().await;
         let wanted = index.hasher.hash_one(id);
@@ -221,8 +239,12 @@ impl AdminContext {
             shared.len.store(index.entries.len(), Ordering::Relaxed);
         }
         let mut unreadable = index.unreadable.clone();
-        let mut found =
-            Matches { seqs: matching(&index.entries), end: index.next, unreadable: None };
+        let mut found = Matches {
+            seqs: matching(&index.entries),
+            end: index.next,
+            obstacle,
+            ..Matches::default()
+        };
         while found.end < end {
             let page = self.read_proxy(channel, proxy, |machine, channel, proxy| {
                 Ok(Covered::new(machine, channel, proxy, part).map(|covered| {
@@ -272,6 +294,27 @@ impl AdminContext {
         found.seqs.truncate(MATCHES_MAX);
         found.seqs.extend(newest);
         Ok(found)
+    }
+
+    /// The same from the index of `job_history`, for the events of the channel `searched` before `end`.
+    async fn in_stored_index(
+        &self,
+        (channel, proxy): (&Name, &Name),
+        part: Part,
+        (searched, end): (ChannelId, Seq),
+        id: &str,
+    ) -> Result<Matches, Rejection> {
+        let proxy_id = self.read_proxy(channel, proxy, |_, _, proxy| Ok(proxy.id()))?;
+        let is_pending =
+            |machine: &Machine, seq| part == Part::Events && machine.is_pending(proxy_id, seq);
+        let keys = self.replica().keys();
+        let found = keys.with_id((searched, end), id, MATCHES_MAX, is_pending).await?;
+        let seqs = Vec::from_iter(found.iter().map(|(seq, _)| *seq));
+        let is_own = |covered: &Covered, at: &Seq| {
+            covered.channel.dead_letter(*at).is_none_or(|it| is_letter_of(it, covered.proxy))
+        };
+        let seqs = self.those((channel, proxy), part, &seqs, is_own).await?;
+        Ok(Matches { seqs, end, covers_history: true, ..Matches::default() })
     }
 
     /// The items that are wanted. It checks some at a time, because that takes the machine's lock.

@@ -1,24 +1,27 @@
 //! The operation `job_status`: the one answer for the state of a job, which all clients show.
 //!
 //! `find` gathers the jobs that have an id, with the help of `index`, and `choice` says which of them is meant.
+//! `unknown` says why there is no answer.
 
 mod choice;
 mod find;
 mod index;
+mod unknown;
 
 use std::time::{Duration, Instant};
 
 use aqueduct_client::unstable::results;
 
-use self::choice::Fate;
+use self::choice::{Candidate, Fate};
 pub(super) use self::find::Place;
 use self::find::{Found, Stored};
 pub(super) use self::index::{ENTRIES_MAX, HISTORY_MAX, IdIndexes, MATCHES_MAX, Part};
 use super::context::AdminContext;
 use super::rejections::no_longer_leader;
 use crate::core::access::{Need, Principal};
+use crate::core::delivery::JobRun;
 use crate::core::waits::Awaited;
-use crate::types::{JobState, Name, Rejection, Seq, Start, Timestamp, limits};
+use crate::types::{Code, JobState, Name, Rejection, Seq, Start, Timestamp, limits};
 use crate::wire::admin::{JobPhase, JobRef, JobStatus};
 
 /// Any new event may be an awaited job that is unknown. So that a busy channel causes few searches, there is
@@ -58,8 +61,13 @@ impl AdminContext {
                     let end = Awaited::JobEnd { proxy: proxy.clone(), seq };
                     self.waits().until(channel, end, left()).await?;
                 }
-            } else if let Some(status) = self.describe_job(principal, place, found).await? {
+            } else if let job = found.job.clone()
+                && let Some(mut status) = self.describe_job(principal, place, found).await?
+            {
                 if status.phase.has_ended() || began.elapsed() >= wait {
+                    if let Some(job) = job.filter(|_| may_read_job(principal, place)) {
+                        self.add_history(place, &job, &mut status).await?;
+                    }
                     return Ok(status);
                 }
                 tokio::time::sleep(pause.min(left())).await;
@@ -78,6 +86,30 @@ impl AdminContext {
         }
     }
 
+    /// Adds the job's attempts, if the channel keeps them.
+    async fn add_history(
+        &self,
+        place: Place<'_>,
+        job: &Candidate,
+        status: &mut JobStatus,
+    ) -> Result<(), Rejection> {
+        let proxy = self.read_proxy(place.channel, place.proxy, |_, _, proxy| Ok(proxy.id()))?;
+        let running = u32::from(status.phase == JobPhase::Running);
+        let ended_attempts = status.attempts.unwrap_or(0).saturating_sub(running);
+        let has_succeeded = job.fate == Fate::Acked;
+        let job = JobRun { first: job.noted_as, seq: job.seq, ended_attempts, has_succeeded };
+        let index = (self.replica(), &self.replica().keys());
+        match self.delivery().job_history(index, proxy, job).await {
+            Ok(history) => status.history = history,
+            // Programs wait for the job's result, so an index that is behind must not withhold its state.
+            Err(why) if matches!(why.code, Code::Overloaded | Code::StorageFailed) => {
+                status.history_error = Some(why.message);
+            }
+            Err(why) => return Err(why),
+        }
+        Ok(())
+    }
+
     fn is_pending(&self, place: Place<'_>, seq: Seq) -> Result<bool, Rejection> {
         self.leadership().tenure.ok_or_else(no_longer_leader)?;
         self.read_proxy(place.channel, place.proxy, |machine, _, proxy| {
@@ -90,9 +122,9 @@ impl AdminContext {
         &self,
         principal: &Principal,
         place: Place<'_>,
-        Found { id, job, outcome, .. }: Found,
+        Found { id, job, outcome, obstacle, .. }: Found,
     ) -> Result<Option<JobStatus>, Rejection> {
-        let reads_job = principal.meets(Need::to_read(place.channel, Some(place.proxy)));
+        let reads_job = may_read_job(principal, place);
         let results = place.results.filter(|results| principal.meets(Need::Read(results)));
         let mut status = JobStatus::default();
         status.seq = job.as_ref().map(|job| job.seq);
@@ -114,6 +146,12 @@ impl AdminContext {
                 let fate = job.map_or(Fate::Unknown, |job| job.fate);
                 let may_read = MayRead { job: reads_job, results: results.is_some() };
                 describe_ended(fate, outcome, place.channel, may_read, &mut status);
+                if status.phase == JobPhase::Unknown {
+                    let why = |machine: &_, channel: &_, proxy: &_| {
+                        Ok(unknown::reason((machine, channel, proxy), status.seq, obstacle))
+                    };
+                    status.reason = Some(self.read_proxy(place.channel, place.proxy, why)?);
+                }
             }
         }
         Ok(Some(status))
@@ -156,6 +194,10 @@ impl AdminContext {
         }
         self.is_pending(place, seq)
     }
+}
+
+fn may_read_job(principal: &Principal, place: Place<'_>) -> bool {
+    principal.meets(Need::to_read(place.channel, Some(place.proxy)))
 }
 
 /// What the caller may read.

@@ -63,8 +63,10 @@ export function idSearch({ channel, proxy, signal }) {
       return;
     }
     const address = pendingAddress(channel, proxy, status) ?? (await findLetter(channel, id)) ?? (await findEvent(channel, id));
-    if (!address) throw new Error("no retained event or dead letter of this channel has this id");
-    if (!signal.aborted) location.hash = address;
+    if (!address) throw new Error(status.reason ?? "no retained event or dead letter of this channel has this id");
+    if (signal.aborted) return;
+    if (status.history?.length > 0) showStatus(status, address);
+    else location.hash = address;
   }
 
   async function onsubmit(event) {

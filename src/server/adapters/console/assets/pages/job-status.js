@@ -1,10 +1,11 @@
 // The state of one job, as the cluster gives it to all clients.
 
 import { api } from "../lib/api.js";
-import { cut, visible } from "../lib/format.js";
+import { clock, cut, duration, visible } from "../lib/format.js";
 import { openDialog } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { actions, badge, button, facts } from "../ui/parts.js";
+import { table } from "../ui/table.js";
 import { proxyPath } from "./proxy-actions.js";
 
 const TONES = { succeeded: "good", failed: "bad" };
@@ -23,15 +24,45 @@ function valueView({ event, body_base64 }) {
   return h("pre", { class: "body", tabindex: 0 }, visible(shown));
 }
 
-/** Opens a dialog for a job that has ended. */
-export function showStatus({ id, phase, seq, reason, progress, result }) {
+function historyView(history) {
+  const took = ({ started, ended }) => (started ? duration(Date.parse(ended) - Date.parse(started)) : "");
+  const end = ({ recorded, error }) => (recorded ? visible(error ?? "succeeded") : "not recorded");
+  return table({
+    label: "Attempts",
+    columns: [
+      ["Attempt", ({ attempt }) => String(attempt), "number"],
+      ["Started", ({ started }) => (started ? clock(Date.parse(started)) : "")],
+      ["Took", took, "number"],
+      ["Worker", ({ worker }) => worker ?? "", "tight"],
+      ["Error", end],
+    ],
+    rows: history,
+    key: (attempt) => history.indexOf(attempt),
+    none: null,
+  });
+}
+
+/** Opens a dialog for a job that has ended, or has a history. `address` leads to the job or its dead letter. */
+export function showStatus({ id, phase, seq, reason, progress, result, history, history_error }, address) {
   const rows = [
     ["State", badge(phase, TONES[phase])],
     seq && ["Sequence", String(seq)],
     reason && ["Reason", visible(reason)],
     progress && ["Last progress", valueView(progress)],
     result && ["Result", valueView(result)],
+    history_error && ["History", `not available now: ${history_error}`],
   ];
-  const content = (close) => h("div", { class: "dialog-body" }, facts(rows), actions(button("Close", close)));
+  const open = (close) => () => {
+    close();
+    location.hash = address;
+  };
+  const content = (close) =>
+    h(
+      "div",
+      { class: "dialog-body" },
+      facts(rows),
+      historyView(history ?? []),
+      actions(address && button("Open the job", open(close)), button("Close", close)),
+    );
   openDialog(["Job ", visible(id)], content);
 }
