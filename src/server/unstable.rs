@@ -30,7 +30,7 @@ pub mod cron {
 }
 
 pub mod delivery {
-    pub use crate::core::delivery::{Handle, ProxyStats, committed_cancellation};
+    pub use crate::core::delivery::{Handle, JobRun, ProxyStats, committed_cancellation};
 }
 
 /// For the targets in `fuzz/`.

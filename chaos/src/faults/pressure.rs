@@ -42,7 +42,7 @@ const BACKLOG_KEYS: u32 = 100_000;
 pub enum Pressure {
     /// Its keys have a rate, and a worker holds some jobs. It is purged. The cluster is idle afterwards, while erasure is often due.
     Backlog,
-    /// It has an index of keys, and its channel is removed. The cluster is idle before that, while it is full.
+    /// It has an index of keys and one of ids, and its channel is removed. The cluster is idle before that, while it is full.
     History,
     /// They expire.
     Ids,
@@ -68,7 +68,7 @@ impl Pressure {
 
     async fn create(self, testbed: &Testbed, channel: &str) -> Result<()> {
         let qos = match self {
-            Pressure::History => "retention=7d,index_keys=true".into(),
+            Pressure::History => "retention=7d,index_keys=true,job_history=true".into(),
             Pressure::Ids => format!(
                 "history_events=0,dedup_ids=1000000,dedup_window={}s",
                 DEDUP_WINDOW.as_secs()
@@ -76,7 +76,8 @@ impl Pressure {
             Pressure::Backlog | Pressure::LargeEvents => {
                 "history_events=100,max_queue_bytes=4GiB".into()
             }
-            Pressure::Unconsumed | Pressure::DeadLetters => "max_queue_bytes=4GiB".into(),
+            Pressure::Unconsumed => "max_queue_bytes=4GiB".into(),
+            Pressure::DeadLetters => "max_queue_bytes=4GiB,job_history=true".into(),
         };
         run(testbed, &format!("channel create {channel} --qos {qos}")).await?;
         let proxy = format!("proxy create {channel} {channel}-workers");

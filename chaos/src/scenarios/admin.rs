@@ -13,6 +13,7 @@ use crate::history::ScheduleCounts;
 use crate::testbed::Admin;
 use crate::workloads::Probe;
 use crate::workloads::cancellations::CancelAdmin;
+use crate::workloads::histories::{HistoryAdmin, JobHistory};
 use crate::workloads::once::{OnceAdmin, unix_seconds};
 use crate::workloads::versions::KeysAdmin;
 
@@ -32,6 +33,17 @@ impl CancelAdmin for AdminProbe {
         let admin = self.next_member()?;
         let answer = timeout(ANSWER_WITHIN, admin.cancel_jobs(name, name, vec![seq])).await??;
         answer.value.jobs.first().copied().context("the answer has no job")
+    }
+}
+
+impl HistoryAdmin for AdminProbe {
+    async fn job_history(&self, name: &Name, id: &str) -> Result<JobHistory> {
+        let (admin, job) = (self.next_member()?, id.into());
+        let asked = admin.job_status(name, name, &job, None, Duration::ZERO);
+        let answer = timeout(ANSWER_WITHIN, asked).await??;
+        let (tenure, status) = (answer.tenure, answer.value);
+        ensure!(status.history_error.is_none(), "the index is being built");
+        Ok(JobHistory { tenure, seq: status.seq, attempts: status.history.unwrap_or_default() })
     }
 }
 

@@ -379,6 +379,7 @@ impl Run<'_> {
         running.begin_http(&http).await.context("start the load over HTTP")?;
         running.begin_once(probe).await.context("start the pipeline and the schedule")?;
         running.begin_cancellations(probe).await.context("start the jobs that are cancelled")?;
+        running.begin_histories(probe).await.context("start the jobs that have a history")?;
         running.begin_versions(probe).await.context("start the writers that expect versions")?;
         running.begin_defaults(probe).await.context("start the orders with default settings")?;
         if running.load().bad_jobs {

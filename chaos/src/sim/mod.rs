@@ -24,6 +24,7 @@ mod env;
 mod executor;
 mod filters;
 mod global;
+mod histories;
 mod json_u64;
 mod link_profile;
 mod lone_supplier;

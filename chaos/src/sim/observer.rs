@@ -12,7 +12,7 @@ use super::pages::{Unloadable, with_pages_loaded};
 use super::properties::diverted_letters;
 use super::unique;
 use crate::history::{DropReason, Ending, NodeView, What, body};
-use crate::workloads::{cancellations, defaults, keys, once, versions};
+use crate::workloads::{cancellations, defaults, histories, keys, once, versions};
 
 /// Bytes of log looked at in one go.
 const LOOK_BYTES: usize = 1 << 20;
@@ -179,6 +179,7 @@ impl Cluster {
                 Ok(_) if versions::has_channel(&channel) || defaults::has_channel(&channel) => {
                     continue;
                 }
+                Ok(_) if histories::has_channel(&channel) => continue,
                 Ok(payload) => {
                     let body = &payload.event.body();
                     (body::event(body), body::digest(body), None)

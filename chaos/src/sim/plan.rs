@@ -299,6 +299,7 @@ pub fn draw(seed: u64) -> Plan {
         load: Load {
             once: seed % 5 == 3,
             cancellations: seed.is_multiple_of(5),
+            histories: seed % 5 == 2,
             versions: seed % 3 == 2,
             history_once: seed % 3 == 2,
             ..with_jobs(exclusive(qualified(load(rng), seed), seed), seed)

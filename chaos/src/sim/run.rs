@@ -263,6 +263,7 @@ async fn begin(plan: &Plan, cluster: &Cluster, scribe: &SimRecorder) -> anyhow::
     let admin = Arc::new(cluster.clone());
     running.begin_once(&admin).await?;
     running.begin_cancellations(&admin).await?;
+    running.begin_histories(&admin).await?;
     running.begin_versions(&admin).await?;
     running.begin_defaults(&admin).await?;
     Ok(running)

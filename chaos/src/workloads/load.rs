@@ -33,6 +33,9 @@ pub struct Load {
     /// Whether the workload of [`super::cancellations`] runs too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cancellations: bool,
+    /// Whether the workload of [`super::histories`] runs too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub histories: bool,
     /// Whether the workload of [`super::versions`] runs too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub versions: bool,
@@ -70,6 +73,7 @@ impl Default for Load {
             operator: None,
             once: false,
             cancellations: false,
+            histories: false,
             versions: false,
             history_once: false,
             defaults: None,

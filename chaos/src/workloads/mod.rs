@@ -10,6 +10,7 @@
 //!   Operator        reconfigures, suspends and resumes consumers through a Control
 //!   once            a pipeline of transactions, a schedule, and writers and readers of subjects
 //!   cancellations   a supplier and workers that cancel jobs
+//!   histories       workers whose jobs fail, and a reader of those attempts
 //!   versions        writers that race with expected versions, read keys and erase them; replays of dead letters
 //!   defaults        a supplier and late workers that set no property
 //!   bad_jobs        a hung job, a failing job and poison jobs; real runs only
@@ -41,6 +42,7 @@ mod consumer;
 mod dead_letters;
 pub mod defaults;
 mod expiring_tokens;
+pub mod histories;
 mod http;
 mod journal;
 pub mod keys;

@@ -18,6 +18,7 @@ use super::attachment::Attachment;
 use super::cancellations::{self, Call, CancelAdmin, JobActor};
 use super::consumer::ConsumerClient;
 use super::defaults::{self, DefaultsSpec, OrderActor, Seen};
+use super::histories::{self, HistoryActor, HistoryAdmin};
 use super::http::{HttpPuller, HttpSupplier, Nodes, Receiver};
 use super::keys::{self, KeysSpec};
 use super::listener::Listener;
@@ -55,6 +56,8 @@ pub struct Running<N, E> {
     asks: Arc<AtomicU64>,
     /// What the actors of [`cancellations`] have done.
     job_calls: Arc<Mutex<Vec<Call>>>,
+    /// What the actors of [`histories`] have done.
+    history_calls: Arc<Mutex<Vec<histories::Call>>>,
     /// What the actors of [`versions`] have done.
     key_calls: versions::Calls,
     /// Each of them that adds events has a reference until its last call is answered.
@@ -108,6 +111,7 @@ impl Load {
             suppliers: WaitGroup::new(),
             others: WaitGroup::new(),
             asks: Arc::default(),
+            history_calls: Arc::default(),
             job_calls: Arc::default(),
             key_calls: versions::Calls::default(),
             key_writers: Arc::default(),
@@ -350,6 +354,27 @@ impl<N: Net, E: Runtime> Running<N, E> {
         Ok(())
     }
 
+    /// Starts the workload of [`histories`], if the load has it.
+    ///
+    /// # Errors
+    /// Its channel or its consumer cannot be created.
+    pub async fn begin_histories<A: HistoryAdmin>(&self, admin: &Arc<A>) -> anyhow::Result<()> {
+        if !self.load.histories {
+            return Ok(());
+        }
+        admin.create_channel(&Name::new(histories::CHANNEL)?, histories::qos()).await?;
+        self.create("setup", &histories::consumer()).await?;
+        let actor = |name: &str| HistoryActor {
+            actor: self.actor(format!("{}/{name}", histories::CHANNEL)),
+            admin: admin.clone(),
+            calls: self.history_calls.clone(),
+        };
+        self.spawn_in(&self.suppliers, actor("supplier").supply());
+        ["1", "2", "3"].into_iter().for_each(|name| self.spawn(actor(name).work()));
+        self.spawn(actor("reader").read());
+        Ok(())
+    }
+
     /// Starts the workload of [`versions`], if the load has it.
     ///
     /// # Errors
@@ -455,6 +480,9 @@ impl<N: Net, E: Runtime> Running<N, E> {
                     if let Some(ledger) = cancellations::ledger(&view) {
                         cancellations::record_verdict(&self.job_calls.lock(), ledger, &*recorder);
                     }
+                    if self.load.histories {
+                        histories::record_verdict(&self.history_calls.lock(), &*recorder);
+                    }
                     if let Some(events) = versions::events(&view) {
                         versions::record_verdict(&self.key_calls, &self.load, events, &*recorder);
                     }
@@ -541,7 +569,8 @@ impl<N: Net, E: Runtime> Running<N, E> {
         let stages = pipeline::stages().map(|(spec, _)| spec);
         let stages = stages.iter().filter(|_| self.load.once);
         let cancelled = self.load.cancellations.then(cancellations::consumer);
-        let others = keyed.iter().flatten().chain(stages).chain(&cancelled);
+        let failing = self.load.histories.then(histories::consumer);
+        let others = keyed.iter().flatten().chain(stages).chain(&cancelled).chain(&failing);
         self.load.consumers.iter().chain(others).all(|spec| {
             let channel = view.channels.iter().find(|channel| channel.name == spec.channel);
             let proxies = channel.map(|channel| &channel.proxies[..]).unwrap_or_default();

@@ -97,6 +97,29 @@ pub const ALL: &[Scenario] = &[
         ..DEFAULT
     },
     Scenario {
+        name: "job-histories",
+        guards: "through kills and hangs of the leader, every job is found by its id, and its history has \
+                 the errors that its workers gave and no others",
+        load: |_| {
+            let suppliers = vec![SupplierSpec { rate: 30, ..SupplierSpec::default() }];
+            Load { histories: true, suppliers, ..Load::default() }
+        },
+        plan: |_| {
+            let faults = [
+                (kill(Target::Leader), Span::ms(300, 1_500)),
+                (Fault::Pause(Pause { whom: Target::Leader }), Span::ms(3_000, 4_000)),
+            ];
+            Plan::of(Span::ms(3_000, 5_000), faults)
+        },
+        required: &[
+            ("fault:kill(leader)", 1),
+            ("fault:pause(leader)", 1),
+            ("failures_reported", 1),
+            ("failures_inherited", 10),
+        ],
+        ..DEFAULT
+    },
+    Scenario {
         name: "expiring-tokens",
         guards: "jobs that outlast several JWTs run once, while leaders are killed and the issuer is down or \
                  hangs",
