@@ -52,7 +52,7 @@ pub struct BenchKeys {
     /// Comparisons to run [default: all].
     #[arg(long, value_enum, ignore_case = true, value_name = "ROW,...", value_delimiter = ',')]
     pub rows: Vec<KeysRow>,
-    /// How often to measure each side of `publish` and `expect`. The row `history` runs once.
+    /// How often to measure each side of `publish`, `expect` and `jobs`. The other rows run once.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
     /// Multiply the numbers of events by this factor, from 0.0001 to 10.
@@ -70,6 +70,10 @@ pub enum KeysRow {
     Publish,
     /// Commit 50,000 transactions from 64 writers with an expected version, and without.
     Expect,
+    /// Keep 10,000,000 jobs with `job_history`, and ask for known and unknown ids.
+    Ids,
+    /// Run 1,000,000 jobs that succeed at once with `job_history`, and without.
+    Jobs,
 }
 
 #[derive(Debug, Args)]

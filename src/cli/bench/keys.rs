@@ -1,4 +1,5 @@
 //! `bench keys`: what an index of keys costs, and how quickly it is built, read and used to erase.
+//! `job_history` has the rows about the ids of jobs, which are in the same index.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -10,6 +11,7 @@ use futures::future::try_join_all;
 use super::backlog::restart_leader;
 use super::consume::fill_each;
 use super::harness::BenchCluster;
+use super::job_history;
 use super::ratios::{BODY_BYTES, Comparison, Plan, against_limit, expect, millis};
 use crate::args::{BenchKeys, Common, KeysRow};
 use crate::client::{AdminError, Client, Transaction};
@@ -42,6 +44,8 @@ pub async fn run(common: &Common, flags: &BenchKeys) -> Result<Exit, Failure> {
             KeysRow::History => history(&plan).boxed_local(),
             KeysRow::Publish => publish_rate(&plan).boxed_local(),
             KeysRow::Expect => transaction_rate(&plan).boxed_local(),
+            KeysRow::Ids => job_history::lookups(&plan).boxed_local(),
+            KeysRow::Jobs => job_history::rate(&plan).boxed_local(),
         };
         comparisons.await
     };
@@ -174,7 +178,7 @@ async fn write(client: &Client, key: u64, count: u64, expects: bool) -> Result<(
 }
 
 /// A new cluster that keeps every event.
-async fn start(plan: &Plan<'_>, has_index: bool) -> Result<BenchCluster, Failure> {
+pub(super) async fn start(plan: &Plan<'_>, has_index: bool) -> Result<BenchCluster, Failure> {
     let bench = BenchCluster::new(plan.common, &plan.target(BODY_BYTES)).await?;
     let channel = Target::Channel { channel: Name::default_channel() };
     connect::admin(&bench.common)?
@@ -184,7 +188,7 @@ async fn start(plan: &Plan<'_>, has_index: bool) -> Result<BenchCluster, Failure
     Ok(bench)
 }
 
-async fn set(bench: &BenchCluster, key: QosKey, value: i64) -> Result<(), Failure> {
+pub(super) async fn set(bench: &BenchCluster, key: QosKey, value: i64) -> Result<(), Failure> {
     let channel = Target::Channel { channel: Name::default_channel() };
     connect::admin(&bench.common)?
         .accepting_losses()
@@ -199,14 +203,25 @@ async fn await_index(bench: &BenchCluster) -> Result<(), Failure> {
     let deadline = Instant::now() + BUILT_WITHIN;
     while Instant::now() < deadline {
         match admin.key_events(&Name::default_channel(), &KeyQuery::new("none")).await {
-            Ok(_) if admin.status_report(false).await?.value.key_index_builds.is_empty() => {
-                return Ok(());
-            }
+            Ok(_) => return await_indexes(bench).await,
             Err(AdminError::Refused(why)) if why.code != Code::Overloaded => return Err(why.into()),
             _ => tokio::time::sleep(CHECK_EVERY).await,
         }
     }
     Err(anyhow!("the index was not built within {BUILT_WITHIN:?}").into())
+}
+
+/// Waits until no node builds an index.
+pub(super) async fn await_indexes(bench: &BenchCluster) -> Result<(), Failure> {
+    let admin = connect::admin(&bench.common)?;
+    let deadline = Instant::now() + BUILT_WITHIN;
+    while !admin.status_report(false).await?.value.key_index_builds.is_empty() {
+        if Instant::now() >= deadline {
+            return Err(anyhow!("an index was not built within {BUILT_WITHIN:?}").into());
+        }
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+    Ok(())
 }
 
 fn keyed(key: impl ToString, size: usize) -> Result<EventBytes, Failure> {

@@ -20,6 +20,7 @@ mod goal;
 mod harness;
 mod history;
 mod http;
+mod job_history;
 mod keys;
 mod latency;
 mod loops;
