@@ -65,7 +65,7 @@ async fn explain_names_the_rate_and_a_seek_or_a_replay_does_not_escape_it() {
     assert_eq!(taken().await, 0);
 
     run(&cluster, "qos set default --proxy w rate_limit_per_key=100/s").await;
-    run(&cluster, "sub default --name w --count 2").await;
+    assert_eq!(run(&cluster, "sub default --name w --until now").await.len(), 3);
 }
 
 #[tokio::test]
