@@ -480,7 +480,8 @@ impl Dispatcher {
     }
 
     /// Reports that a transaction has acknowledged events. Until then their leases went on.
-    pub fn transacted(&mut self, proxy: ProxyId, events: &SeqRanges) {
+    pub fn transacted(&mut self, proxy: ProxyId, events: &SeqRanges, now: Timestamp) {
+        self.recent_work.note(proxy, true, now);
         self.report(proxy, |queue| queue.transacted(events));
     }
 

@@ -126,6 +126,21 @@ fn a_history_has_each_failure_and_the_success_after_one() {
 }
 
 #[test]
+fn a_success_in_a_transaction_ends_the_condition_failing_and_is_in_the_history() {
+    let mut rig = Rig::with_history(1, 0);
+    rig.now = Timestamp(0).plus_millis(1_000_000);
+    rig.pull(1);
+    rig.nack(&[1], "first");
+    rig.pull(1);
+    rig.now = rig.now.plus_millis(1);
+    rig.dispatcher.transacted(PROXY, &SeqRanges::from_iter([1]), rig.now);
+    rig.poll();
+    let totals = rig.dispatcher.failed_attempts(PROXY).unwrap();
+    assert!(totals.succeeded_at > totals.latest_at, "{totals:?}");
+    assert_eq!(rig.notes(), [(1, 1, failed("first")), (1, 2, Ending::Acked)]);
+}
+
+#[test]
 fn a_history_has_the_first_hundred_attempts_and_the_last() {
     let mut rig = Rig::with_history(1, 150);
     while !rig.pull(1).is_empty() {

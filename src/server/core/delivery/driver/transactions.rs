@@ -58,7 +58,7 @@ impl Driver {
             for acks in acks.chunk_by(|a, b| a.0 == b.0) {
                 let mut events = SeqRanges::new();
                 acks.iter().for_each(|(_, seq, _)| events.insert(*seq));
-                self.dispatcher.transacted(acks[0].0, &events);
+                self.dispatcher.transacted(acks[0].0, &events, now);
             }
         }
         Ok(committed)
