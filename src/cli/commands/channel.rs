@@ -15,7 +15,7 @@ use crate::server::reports::other_qos;
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, output, values};
-use crate::types::{Code, EventType, Level, QosKey, QosSetting, advice};
+use crate::types::{Code, EventType, Level, QosKey, QosSetting, advice, limits};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, LabelChanges, OfferedType, OfferedTypes,
     RecordsReport,
@@ -253,7 +253,11 @@ fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String 
         ]);
     }
     table.add_optional_column("filter", &own_filters(filters, &channel.proxies));
-    if channel.proxies.is_empty() {
+    let is_attempts = channel.name.as_str().ends_with(limits::ATTEMPTS_SUFFIX)
+        && channel.qos.value(QosKey::JOB_HISTORY) == Some(1);
+    if is_attempts {
+        text.push_str("consumers    none: it has the attempts that job_history keeps\n");
+    } else if channel.proxies.is_empty() {
         text.push_str(concat!(
             "consumers    no durable ones; ",
             advice!(proxy_create),

@@ -274,7 +274,7 @@ impl Services {
         sample.gauge("delivery_longest_step_seconds", help, step.as_secs_f64());
         let help = "Attempts that job_history has not recorded, because they came faster than they were stored.";
         let dropped = self.node.sessions.delivery.dropped_attempts();
-        sample.counter("job_history_dropped_attempts_total", help, dropped as f64);
+        sample.counter("job_history_dropped_attempts", help, dropped as f64);
     }
 
     fn replica_metrics(&self, sample: &mut Sample) {

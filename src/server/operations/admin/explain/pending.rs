@@ -235,7 +235,7 @@ impl Case<'_> {
             Wait::Resume if self.proxy.suspended => (
                 "suspended",
                 format!(
-                    "the proxy to be resumed: it is suspended. Run {}.", advice!(proxy_resume, channel, proxy)),
+                    "a resume, because the proxy is suspended. Run {}.", advice!(proxy_resume, channel, proxy)),
             ),
             Wait::Resume => (
                 "suspended",
