@@ -188,6 +188,19 @@ async fn a_replay_goes_on_with_the_history_and_an_erasure_takes_it() {
     assert_eq!(run(&cluster, "events erase q --filter id='newest' --yes").await["attempts"], 2);
     assert!(!stored(&cluster, 11).await.contains("secret"));
     assert_eq!(jobs.history("letter").await, "1:x 2:y 3:z");
+
+    // Only the dead letter of its replay is left of this job.
+    run(&cluster, "dead replay q --all --yes").await;
+    jobs.attempt(&["x", "y", "z"]).await;
+    jobs.add("last").await;
+    stored(&cluster, 14).await;
+    for flag in ["--dry-run", "--yes"] {
+        assert_eq!(
+            run(&cluster, &format!("events erase q --key letter {flag}")).await["attempts"],
+            6
+        );
+    }
+    assert_eq!(stored(&cluster, 14).await, "");
 }
 
 #[tokio::test]

@@ -129,6 +129,14 @@ impl Links {
         self.jobs.len().max(self.payloads.len())
     }
 
+    /// Links the found events of a channel to their attempts. Only its record has a dead letter's first sequence.
+    pub fn add_attempts(&mut self, place: &Place, channel: &Channel, events: &SeqRanges) {
+        for seq in events.iter().flat_map(|range| range.first..=range.last) {
+            let first = channel.slot(seq).map_or(seq, |slot| channel.first_seq_of_job(seq, &slot));
+            self.sequences.insert(job(place.base.as_str(), &first.to_string()));
+        }
+    }
+
     pub fn add(&mut self, more: Links) {
         self.jobs.extend(more.jobs);
         self.payloads.extend(more.payloads);
@@ -240,9 +248,6 @@ impl Judge<'_> {
         let id = event.job_id();
         links.payloads.insert(payload);
         links.jobs.insert(job(self.place.base.as_str(), &id));
-        let seq = event.dead_letter.as_ref().map_or(event.seq, |letter| letter.seq);
-        let first = event.replay_of.unwrap_or(seq).to_string();
-        links.sequences.insert(job(self.place.base.as_str(), &first));
         // A forwarded job has kept its own id, and may have left a failure where it came from.
         if self.place.role == Role::Forwarded
             && event.event.decode().is_ok_and(|event| event.id().is_some())

@@ -328,7 +328,7 @@ impl Request {
         let (selection, links) = (self.selection.clone(), self.work.links.clone());
         let (queue, judged, events) = (self.name.clone(), place.clone(), page.events);
         let of_unknown_origin = page.of_unknown_origin;
-        let found = off_runtime(move || {
+        let mut found = off_runtime(move || {
             let (selection, links) = (&*selection, &*links);
             let judge = Judge {
                 selection,
@@ -343,6 +343,13 @@ impl Request {
         })
         .await?;
 
+        if pass == Pass::Selected && self.work.reach.with(Role::Attempts).next().is_some() {
+            self.admin.replica().read(|machine| {
+                if let Some(channel) = machine.channel(channel) {
+                    found.links.add_attempts(&place, channel, &found.events);
+                }
+            });
+        }
         // The other passes read the same events again.
         if matches!(pass, Pass::Selected | Pass::Results | Pass::Attempts) {
             for mut event in page.unreadable {
