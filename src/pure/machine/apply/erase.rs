@@ -85,6 +85,12 @@ impl Machine {
     pub fn erase_offline(&mut self, id: ChannelId, named: &SeqRanges) -> Result<u64, Rejection> {
         self.run_offline(&Command::BeginProtocol18)?;
         let mut seqs = named.iter().flat_map(|range| range.first..=range.last);
+        let (sequences, is_by_key) = (SeqRanges::new(), true);
+        let with_texts = self.failure_texts_at_stake(&Command::EraseEvents {
+            channel: id,
+            sequences,
+            is_by_key,
+        });
         let mut count = 0;
         loop {
             let part = SeqRanges::from_iter(seqs.by_ref().take(limits::PAGE_EVENTS as usize));
@@ -92,6 +98,7 @@ impl Machine {
                 count += erased.settled;
             }
             if part.is_empty() {
+                self.delete_texts_of_ended_jobs(with_texts);
                 self.count_bytes(id);
                 return Ok(count);
             }

@@ -48,9 +48,12 @@ impl Machine {
     }
 
     pub(super) fn delete_failure_texts(&mut self, proxies: BTreeSet<ProxyId>) {
-        if self.level.follows(OldRule::FailureTextsStay) {
-            return;
+        if !self.level.follows(OldRule::FailureTextsStay) {
+            self.delete_texts_of_ended_jobs(proxies);
         }
+    }
+
+    pub(super) fn delete_texts_of_ended_jobs(&mut self, proxies: BTreeSet<ProxyId>) {
         for id in proxies {
             let Some(proxy) = self.proxies.get_mut(&id).map(Arc::make_mut) else { continue };
             if let Some(totals) = &mut proxy.jobs.totals

@@ -1,8 +1,9 @@
 //! The predecessors, the hold and the old history of a restored cluster.
 
 use super::batch;
-use super::filters::World;
+use super::filters::{PROXY, World};
 use super::stored::sample;
+use crate::leases::{FailedAttempts, Failure, JobRecords, LeaseTable};
 use crate::machine::{Command, Machine, ProtocolLevel, Reply, Target};
 use crate::types::{Cause, ChannelId, ClusterId, Name, QosKey, Timestamp};
 
@@ -66,4 +67,20 @@ fn a_channel_is_outdated_once_its_newest_event_is_too_old() {
     assert_eq!(world.machine.outdated_channels(at(15_000)), [Name::new("c").unwrap()]);
     world.machine.keep_history().unwrap();
     assert!(world.machine.outdated_channels(at(15_000)).is_empty());
+}
+
+#[test]
+fn an_erasure_in_a_restore_deletes_the_text_of_a_proxys_latest_failure() {
+    let mut world = World::new(None);
+    world.publish(1);
+    let (latest_at, succeeded_at) = (Timestamp(1), Timestamp(0));
+    let latest = Failure::reported("secret");
+    let totals = FailedAttempts { count: 1, latest_at, latest, was_last: false, succeeded_at };
+    let jobs = Box::new(JobRecords { totals: Some(totals), ..JobRecords::default() });
+    world.apply(Command::RecordJobs { proxy: PROXY, leases: LeaseTable::default(), jobs }).unwrap();
+    let has_secret = |machine: &Machine| machine.encode().windows(6).any(|part| part == b"secret");
+    assert!(has_secret(&world.machine));
+    let channel = world.proxy().channel();
+    world.machine.erase_offline(channel, &[1].into_iter().collect()).unwrap();
+    assert!(!has_secret(&world.machine));
 }
