@@ -90,7 +90,7 @@ async fn a_webhook_of_a_best_effort_channel_gets_a_key_at_its_rate() {
     let began = Instant::now();
     publish_jobs(&cluster, "c", "a", 6).await;
     let last = receiver.after(6).await[5].at;
-    assert!(last.duration_since(began.into()) >= Duration::from_secs(1));
+    assert!(last.duration_since(began) >= Duration::from_secs(1));
     ledger(&cluster, "c", "hook", json!({"acked": 6})).await;
 }
 
