@@ -106,7 +106,8 @@ async fn keys_reports_each_row() {
     let report = bench("keys --spawn 1 --rounds 1 --scale 0.001").await.unwrap();
     let rows = report["rows"].as_array().unwrap();
     let names: Vec<_> = rows.iter().map(|row| row["name"].as_str().unwrap()).collect();
-    assert_eq!(names.join(" "), "build memory disk list restart erase publish expect");
+    let expected = "build memory disk list restart erase publish expect find miss slowest jobs";
+    assert_eq!(names.join(" "), expected);
     assert!(rows[3..].iter().all(|row| row["ratio"].as_f64().unwrap() > 0.0), "{report}");
 }
 
