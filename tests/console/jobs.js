@@ -69,7 +69,7 @@ browserTest("a bare id finds a delayed job, which is started, and then its dead 
   }
   await tab.row(id).getByText("mail.send · key ada").waitFor();
   await find("order-9");
-  await tab.alerts(/has this id/);
+  await tab.alerts(/No job with this id was enqueued/i);
   await find(id);
   await until(() => tab.keys("Jobs"), ["2"]);
   await tab.find("button", "Start now").click();
