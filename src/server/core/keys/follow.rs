@@ -20,8 +20,6 @@ const IDLE_PAUSE: Duration = Duration::from_millis(500);
 const STALL_PAUSE: Duration = Duration::from_secs(10);
 /// The time for which removals of channels are collected, because each write adds a file to merge.
 const REMOVAL_PAUSE: Duration = Duration::from_secs(2);
-/// The entries that are buffered under one lock, which lookups need too.
-const ENTRIES_PER_LOCK: usize = 1024;
 
 /// When each stalled channel is to be tried again.
 type Retries = BTreeMap<ChannelId, Duration>;
@@ -183,10 +181,11 @@ impl<S: Source> Keys<S> {
         let keys = self.clone();
         let buffer = move || {
             let lock = || Some(keys.index.state.lock()).filter(|now| now.generation == generation);
-            for part in events.chunks(ENTRIES_PER_LOCK) {
-                Arc::make_mut(&mut lock()?.buffer).0.entry(table).or_default().extend(part);
-            }
+            // Lookups need the lock too, so they do not wait for the sorting. Only this task adds entries.
+            let mut runs = lock()?.buffer.0.get(&table).cloned().unwrap_or_default();
+            runs.add(events);
             let mut state = lock()?;
+            Arc::make_mut(&mut state.buffer).0.insert(table, runs);
             state.marks.insert(table, next);
             state.stalls.remove(&table);
             state.unwritten += next - mark;

@@ -13,7 +13,7 @@ mod follow;
 mod ids;
 mod lookup;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,13 +23,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::core::machine::{Channel, Machine, PageRecords};
-use crate::core::storage::key_index::{Entries, KeyIndex, is_passing};
+use crate::core::storage::key_index::{Entries, KeyIndex, Runs, is_passing};
 use crate::support::env::Runtime;
 use crate::support::log::warn;
 use crate::types::{ChannelId, ClusterId, Name, Payload, PayloadKey, Rejection, Seq, limits};
-
-/// What an entry takes in the buffer, with the unused room of a B-tree.
-const BUFFERED_ENTRY_BYTES: u64 = 28;
 
 /// What the index needs of the node whose events it indexes.
 pub trait Source: Clone + Send + Sync + 'static {
@@ -201,8 +198,8 @@ impl<S: Source> Keys<S> {
     /// The bytes that the index takes on disk, and in memory.
     pub(crate) fn bytes(&self) -> (u64, u64) {
         let usage = self.index.store.usage();
-        let buffered: usize = self.index.state.lock().buffer.0.values().map(BTreeSet::len).sum();
-        (usage.disk_bytes, usage.memory_bytes + buffered as u64 * BUFFERED_ENTRY_BYTES)
+        let buffered: usize = self.index.state.lock().buffer.0.values().map(Runs::bytes).sum();
+        (usage.disk_bytes, usage.memory_bytes + buffered as u64)
     }
 
     /// Runs a call of the store, and deals with its error. `None` also if the node stops.

@@ -30,7 +30,7 @@ const FORMAT: u8 = 1;
 const MARKS_KEY: [u8; 9] = [u8::MAX; 9];
 const CACHE_BYTES: u64 = 8 << 20;
 const OPEN_FILES_MAX: usize = 64;
-/// Their entries take about 8 MiB of memory, and half as much on disk.
+/// Their entries take 4 MiB of memory, and about as much on disk.
 const EVENTS_PER_WRITE: u64 = 1 << 18;
 const TABLE_BYTES: u64 = 8 << 20;
 /// Each write adds a run of files, and a lookup reads from each. They are merged from the first number on, and
@@ -188,8 +188,8 @@ impl KeyIndex for LsmIndex {
         self.floors.lock().extend(floors_of(marks));
         let mut ingestion = tree.ingestion().map_err(as_io)?;
         for (channel, entries) in &entries.0 {
-            for (key, seq) in entries {
-                ingestion.write(&encode(*channel, *key, *seq)[..], &[][..]).map_err(as_io)?;
+            for (key, seq) in entries.sorted() {
+                ingestion.write(&encode(*channel, key, seq)[..], &[][..]).map_err(as_io)?;
             }
         }
         let value = postcard::to_extend(marks, vec![FORMAT]).map_err(io::Error::other)?;

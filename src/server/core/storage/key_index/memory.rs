@@ -18,7 +18,7 @@ impl KeyIndex for MemoryIndex {
     fn write(&self, new: &Entries, marks: &Marks) -> io::Result<()> {
         let (entries, stored) = &mut *self.0.lock();
         for (channel, new) in &new.0 {
-            entries.0.entry(*channel).or_default().extend(new);
+            entries.0.entry(*channel).or_default().add(new.sorted());
         }
         entries.0.retain(|channel, _| marks.channels.contains_key(channel));
         *stored = Some(marks.clone());

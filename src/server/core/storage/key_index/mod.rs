@@ -5,11 +5,12 @@
 
 mod lsm;
 mod memory;
+mod runs;
 #[cfg(test)]
 mod tests;
 mod verify;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::lsm::LsmIndex;
 pub(crate) use self::memory::MemoryIndex;
+pub(crate) use self::runs::Runs;
 use crate::types::{ChannelId, ClusterId, OrderKey, Seq};
 
 /// The index's directory within the data directory.
@@ -26,7 +28,7 @@ pub(crate) const MERGE_BYTES_MAX: u64 = 256 << 20;
 
 /// Entries in memory.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Entries(pub BTreeMap<ChannelId, BTreeSet<(OrderKey, Seq)>>);
+pub(crate) struct Entries(pub BTreeMap<ChannelId, Runs>);
 
 /// What the stored entries cover. It is written together with them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,9 +65,7 @@ impl Query {
 
 impl Entries {
     pub fn find(&self, query: &Query) -> Vec<Seq> {
-        let Some(entries) = self.0.get(&query.channel) else { return Vec::new() };
-        let range = (query.key, query.range.start)..(query.key, query.range.end);
-        query.take(entries.range(range).map(|(_, seq)| *seq))
+        self.0.get(&query.channel).map(|runs| runs.find(query)).unwrap_or_default()
     }
 }
 

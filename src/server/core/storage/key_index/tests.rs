@@ -88,7 +88,7 @@ fn a_removed_channel_leaves_the_files_that_it_shares_also_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let mut index = on_disk(dir.path());
         write_round(&index, 0, &[KEPT, REMOVED], 0);
-        let many: BTreeSet<_> = (100..20_000).map(|seq| (OrderKey(1), seq)).collect();
+        let many: Runs = (100..20_000).map(|seq| (OrderKey(1), seq)).collect();
         let channels = [(KEPT, 0..100), (REMOVED, 0..20_000)].into();
         let marks = Marks { cluster: ClusterId(9), applied: 0, channels };
         index.write(&Entries([(REMOVED, many)].into()), &marks).unwrap();
@@ -113,7 +113,7 @@ fn the_files_of_only_a_removed_channel_leave_without_a_merge() {
     // A merge cuts these into more than one file.
     for round in 0..8 {
         let scattered = |seq: Seq| (OrderKey((seq as u32).wrapping_mul(2_654_435_761)), seq);
-        let entries: BTreeSet<_> = (round * 80_000..(round + 1) * 80_000).map(scattered).collect();
+        let entries: Runs = (round * 80_000..(round + 1) * 80_000).map(scattered).collect();
         index.write(&Entries([(REMOVED, entries)].into()), &marks).unwrap();
     }
     tidy(&index);
