@@ -9,6 +9,7 @@ use super::steps::{
     Archiver, files, log_index, new_dir, restore, show, start_on, until_archived, url,
 };
 use crate::filters::steps::{order, publish, run, until, words};
+use crate::job_history::{Jobs, stored};
 use crate::support::{Cluster, both, cluster, secured_cluster};
 
 /// The body of the events that are erased.
@@ -280,4 +281,34 @@ async fn damage_hides_only_its_own_erasures_and_the_report_names_it() {
     // A later base still shows the event as erased.
     run(&cluster, &format!("archive run {url} --once")).await;
     assert_eq!(restore(&cluster, &moment).await["later_erasures"]["erased"], json!({"default": 2}));
+}
+
+#[tokio::test]
+async fn a_restored_job_has_its_attempts_unless_it_is_erased() {
+    let mut cluster = cluster(1, &[]).await;
+    let (url, mut archiver) = archive(&cluster).await;
+    let jobs = Jobs::create(&cluster, "", "job_history=true,history_events=2").await;
+    for (id, error) in [("ann", SECRET), ("bob", "timeout")] {
+        jobs.add(id).await;
+        jobs.attempt(&[error, ""]).await;
+    }
+    stored(&cluster, 4).await;
+    let until = format!("{url} --until index:{}", log_index(&cluster).await);
+
+    // Both jobs leave the history, so the filter takes the attempts of both.
+    for id in ["cy", "di"] {
+        jobs.add(id).await;
+        jobs.attempt(&[""]).await;
+    }
+    assert_eq!(left(&cluster, "q").await, [3, 4]);
+    let erased = cluster.lines(&["events", "erase", "q", "--filter", "id='ann'", "--yes"]).await;
+    assert_eq!(erased[0]["attempts"], 4);
+    until_archived(&cluster, &url).await;
+    archiver.stop().await;
+
+    let report = restore(&cluster, &until).await;
+    assert_eq!(report["later_erasures"]["erased"], json!({"q": 1, "q.attempts": 2}));
+    assert!(!has_secret(&report));
+    start_on(&mut cluster, &report).await;
+    assert_eq!(Jobs::connect(&cluster, "").await.history("bob").await, "1:timeout 2:ok");
 }

@@ -242,6 +242,9 @@ impl LaterErasures {
         for (id, seqs) in &gone.erased {
             self.events.entry(*id).or_default().insert_all(seqs);
         }
+        for (id, seqs) in &gone.spared {
+            self.events.entry(*id).and_modify(|erased| erased.remove_all(seqs));
+        }
         for (id, mut seqs) in gone.unseen {
             seqs.remove_all(self.events.get(&id).unwrap_or(&SeqRanges::new()));
             let channel = self.moment.channel(id).filter(|_| !seqs.is_empty());

@@ -23,6 +23,8 @@ pub(super) struct Gone {
     pub erased: BTreeMap<ChannelId, SeqRanges>,
     /// An erasure may mean these.
     pub unseen: BTreeMap<ChannelId, SeqRanges>,
+    /// The attempts that an erasure took because their jobs had left, and whose jobs are restored.
+    pub spared: BTreeMap<ChannelId, SeqRanges>,
     payloads: ErasedPayloads,
 }
 
@@ -285,7 +287,7 @@ impl LaterErasures {
         Ok(())
     }
 
-    /// Finds the attempts of erased jobs, and of those that the moment lacks, in the channels that were searched.
+    /// In the channels that were searched, a restored job keeps its attempts, and all other attempts go.
     fn follow_attempts(&self, read: &ReadPayload, gone: &mut Gone) -> Result<(), OfflineError> {
         let moment = &self.moment;
         for queue in self.searched.keys().filter_map(|id| moment.channel(*id)) {
@@ -295,16 +297,33 @@ impl LaterErasures {
                 found.into_iter().flatten().any(|seqs| seqs.contains(seq))
             };
             let kept = KeptJobs::of(moment, queue, is_erased);
-            let mut notes = SeqRanges::new();
+            let kept_job = |slot: &Slot| {
+                let is_kept = |first: &Seq| kept.has(queue, *first) && !is_erased(queue, *first);
+                Ok::<_, OfflineError>(job_of_note(&read(slot.key())?.event).filter(is_kept))
+            };
+            let (mut notes, mut spared) = (SeqRanges::new(), SeqRanges::new());
             self.visit_gone(attempts, read, &mut |seq, slot| {
-                let is_kept = |first| kept.has(queue, first) && !is_erased(queue, first);
-                if !slot.is_erased() && !job_of_note(&read(slot.key())?.event).is_some_and(is_kept)
-                {
+                if !slot.is_erased() && kept_job(&slot)?.is_none() {
                     notes.insert(seq);
                 }
                 Ok(())
             })?;
+            if let Some(taken) = self.events.get(&attempts.id()) {
+                let is_judged =
+                    |job| !gone.unseen.get(&queue.id()).is_some_and(|seqs| seqs.contains(job));
+                let has_taken = |page: &Page| taken.overlap(page.range).next().is_some();
+                visit_slots(attempts, read, has_taken, |(seq, slot)| {
+                    if taken.contains(seq)
+                        && !slot.is_erased()
+                        && kept_job(&slot)?.is_some_and(is_judged)
+                    {
+                        spared.insert(seq);
+                    }
+                    Ok(())
+                })?;
+            }
             gone.erased.entry(attempts.id()).or_default().insert_all(&notes);
+            gone.spared.insert(attempts.id(), spared);
         }
         Ok(())
     }
@@ -317,19 +336,27 @@ impl LaterErasures {
         visit: &mut dyn FnMut(Seq, Slot) -> Result<(), OfflineError>,
     ) -> Result<(), OfflineError> {
         let now = self.newest.channel(channel.id());
-        let mut visit_if_gone = |(seq, slot): (Seq, Slot)| {
+        let is_trimmed = |page: &Page| now.is_none_or(|now| page.range.first < now.history_start());
+        visit_slots(channel, read, is_trimmed, |(seq, slot)| {
             let is_gone = channel.retains(seq) && !now.is_some_and(|now| now.retains(seq));
             if is_gone { visit(seq, slot) } else { Ok(()) }
-        };
-        channel.slots_from(0).try_for_each(&mut visit_if_gone)?;
-        let is_trimmed =
-            |page: &&Page| now.is_none_or(|now| page.range.first < now.history_start());
-        for page in channel.sealed_from(0).map(|sealed| &sealed.page).take_while(is_trimmed) {
-            let records = page.decode(&read(page.id)?.event.body()).ok_or_else(|| {
-                OfflineError::Unsound(format!("the records under {} do not parse", page.id))
-            })?;
-            records.iter().try_for_each(&mut visit_if_gone)?;
-        }
-        Ok(())
+        })
     }
+}
+
+/// Visits the records that a channel has in memory, and then those of the wanted sealed pages.
+fn visit_slots(
+    channel: &Channel,
+    read: &ReadPayload,
+    is_wanted: impl Fn(&Page) -> bool,
+    mut visit: impl FnMut((Seq, Slot)) -> Result<(), OfflineError>,
+) -> Result<(), OfflineError> {
+    channel.slots_from(0).try_for_each(&mut visit)?;
+    for page in channel.sealed_from(0).map(|sealed| &sealed.page).filter(|page| is_wanted(page)) {
+        let records = page.decode(&read(page.id)?.event.body()).ok_or_else(|| {
+            OfflineError::Unsound(format!("the records under {} do not parse", page.id))
+        })?;
+        records.iter().try_for_each(&mut visit)?;
+    }
+    Ok(())
 }
