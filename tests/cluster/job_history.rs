@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use aqueduct::client::{
-    Client, JobPhase, JobStatus, Options, PublishOptions, Queue, QueueOptions, SubscribeOptions,
-    Verdict,
+    AdminClient, AdminOptions, Client, JobPhase, JobStatus, Options, PublishOptions, Queue,
+    QueueOptions, SubscribeOptions, Verdict,
 };
 use aqueduct::types::{Event, Name};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::Value;
 
+use crate::filters::steps::words;
 use crate::support::{CLIENT_TOKEN, Cluster, SOON, both, cluster, secured_cluster};
 
 async fn run(cluster: &Cluster, line: &str) -> Value {
@@ -21,32 +22,32 @@ fn name(text: &str) -> Name {
 }
 
 /// A client of the channel `q`, whose proxy `workers` gives a job up after three attempts.
-struct Jobs {
+pub struct Jobs {
     client: Client,
     queue: Queue,
 }
 
 impl Jobs {
-    async fn create(cluster: &Cluster, token: &str, qos: &str) -> Jobs {
+    pub async fn create(cluster: &Cluster, token: &str, qos: &str) -> Jobs {
         run(cluster, &format!("channel create q --qos {qos}")).await;
         run(cluster, "proxy create q workers --qos max_deliveries=3").await;
         Jobs::connect(cluster, token).await
     }
 
-    async fn connect(cluster: &Cluster, token: &str) -> Jobs {
+    pub async fn connect(cluster: &Cluster, token: &str) -> Jobs {
         let options = Options::new(cluster.local.servers()).token(token).name("tester");
         let client = Client::connect(options).await.unwrap();
         Jobs { queue: client.queue(name("q"), QueueOptions::default()), client }
     }
 
     /// Publishes a job, whose key is its id.
-    async fn add(&self, id: &str) {
+    pub async fn add(&self, id: &str) {
         let publisher = self.client.publisher(name("q"), PublishOptions::default()).await.unwrap();
         publisher.publish(&Event::of_body("job").with_id(id).with_key(id)).await.unwrap();
     }
 
     /// Ends the next attempts with these errors. An empty one acknowledges the job.
-    async fn attempt(&self, errors: &[&str]) {
+    pub async fn attempt(&self, errors: &[&str]) {
         let options = SubscribeOptions::durable(name("workers"));
         let mut puller = self.client.puller(name("q"), options).await.unwrap();
         for error in errors {
@@ -73,7 +74,7 @@ impl Jobs {
     }
 
     /// Each attempt as its number and its error.
-    async fn history(&self, id: &str) -> String {
+    pub async fn history(&self, id: &str) -> String {
         let words = self.status(id).await.history.unwrap().into_iter().map(|attempt| {
             let error = attempt.error.unwrap_or_else(|| "ok".into());
             format!("{}:{}", attempt.attempt, if attempt.recorded { &error } else { "?" })
@@ -83,7 +84,7 @@ impl Jobs {
 }
 
 /// Waits until the channel of attempts has accepted so many, and returns the text of those that it has.
-async fn stored(cluster: &Cluster, count: u64) -> String {
+pub async fn stored(cluster: &Cluster, count: u64) -> String {
     let has_all = |status: &Value| {
         let mut channels = status["channels"].as_array().into_iter().flatten();
         channels.any(|it| it["name"] == "q.attempts" && it["last_seq"] == count)
@@ -152,6 +153,20 @@ async fn a_history_outlasts_a_million_other_jobs() {
 }
 
 #[tokio::test]
+async fn a_planned_change_of_leader_loses_no_attempt() {
+    let cluster = cluster(3, &[]).await;
+    let jobs = Jobs::create(&cluster, "", "job_history=true,retention=7d").await;
+    let admin = AdminClient::new(AdminOptions::new(cluster.local.servers()));
+    for round in 0..5 {
+        let id = format!("job-{round}");
+        jobs.add(&id).await;
+        jobs.attempt(&["one", "two", ""]).await;
+        admin.transfer(None).await.unwrap();
+        assert_eq!(jobs.history(&id).await, "1:one 2:two 3:ok");
+    }
+}
+
+#[tokio::test]
 async fn a_replay_goes_on_with_the_history_and_an_erasure_takes_it() {
     let cluster = cluster(1, &[]).await;
     // The history has only the newest job, so that attempts outlast their jobs.
@@ -215,6 +230,16 @@ async fn a_history_is_for_those_who_may_read_the_job_and_gives_way_to_a_quota() 
     let producer = cluster.add_user("producer", &["--publish", "q"]).await;
     let status = Jobs::connect(&cluster, &producer).await.queue.status("a").await.unwrap();
     assert_eq!((status.phase, status.history), (JobPhase::Failed, None));
+
+    // The pattern matches the name of the attempts, but not that of their jobs.
+    let neighbour = cluster.add_user("neighbour", &["--consume", "q.*"]).await;
+    let owner = cluster.add_user("owner", &["--consume", "q*"]).await;
+    for line in ["events ls q.attempts", "sub q.attempts --from all --until now"] {
+        let refused = both(&cluster.run_as(&neighbour, &words(line)).await);
+        assert!(refused.contains("lacks the right `consume` on channel 'q'"), "{line}: {refused}");
+        let allowed = cluster.run_as(&owner, &words(line)).await;
+        assert!(allowed.status.success(), "{line}: {}", both(&allowed));
+    }
 
     let exported = both(&cluster.run(&["export"]).await);
     assert!(exported.contains("job_history") && !exported.contains("q.attempts"), "{exported}");

@@ -349,7 +349,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     /// Returns one page of a channel's retained events, without consuming them.
     priv fn events(channel: Name, query: EventQuery) -> Answer<EventPage> = Events {
         kind: Read, on: Leader, needs: of_query(channel, query), record: None, outcome: None, draft: None,
-        handler: call.read(admin.events(&channel, &query)).await
+        handler: call.read(admin.events_for(caller, &channel, &query)).await
     }
 
     /// Returns one retained event. The rejection says why there is none.

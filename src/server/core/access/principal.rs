@@ -91,6 +91,12 @@ impl Principal {
         if self.meets(need) { Ok(()) } else { Err(self.refusal(need)) }
     }
 
+    /// Decides about reading the attempts of the jobs in `origin`, if a channel has any. Their errors can quote
+    /// those jobs, and the pattern `x.*` matches `x.attempts` but not `x`.
+    pub fn decide_attempts(&self, origin: Option<Name>) -> Result<(), Rejection> {
+        origin.map_or(Ok(()), |origin| self.decide(Need::Data(Right::Consume, &origin)))
+    }
+
     /// Like [`Principal::decide`], for everything that an admin request needs.
     pub(crate) fn decide_request(&self, request: &AdminServiceRequest) -> Result<(), Rejection> {
         self.decide(Need::of_request(request))?;

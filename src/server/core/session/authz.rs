@@ -246,6 +246,7 @@ fn decide(
         (Need::Proxy(proxy), _) => proxy,
         (_, ClientMessage::Attach(attach)) => {
             principal.decide(need)?;
+            principal.decide_attempts(view.attempts_origin(&attach.channel))?;
             let Some(proxy) = proxy_of(attach, view) else { return Ok(()) };
             proxy
         }

@@ -109,6 +109,10 @@ impl View for MachineView<'_> {
         Some(self.0.channel(channel)?.name().clone())
     }
 
+    fn attempts_origin(&self, name: &Name) -> Option<Name> {
+        self.0.channel_by_name(name)?.attempts_origin()
+    }
+
     fn proxy_name(&self, proxy: ProxyId) -> Option<Name> {
         Some(self.0.proxy(proxy)?.name().clone())
     }

@@ -73,6 +73,9 @@ pub trait View {
     /// The name of a channel.
     fn channel_name(&self, channel: ChannelId) -> Option<Name>;
 
+    /// The channel whose job history this one has, if it has one's.
+    fn attempts_origin(&self, name: &Name) -> Option<Name>;
+
     /// The name of a durable proxy.
     fn proxy_name(&self, proxy: ProxyId) -> Option<Name>;
 

@@ -5,6 +5,7 @@ use super::id_search::IdSearch;
 use super::qos::find_channel;
 use super::rejections::{find_proxy, unreadable_event};
 use super::scan::{Candidates, Criteria};
+use crate::core::access::Principal;
 use crate::core::filter::{Origin, Selector};
 use crate::core::machine::{Channel, Machine, Proxy};
 use crate::types::{Code, Name, Rejection, Seq, Start, advice, limits};
@@ -14,6 +15,19 @@ use crate::wire::admin::{EventPage, EventQuery, RetainedEvent};
 pub(super) const LOADS_MAX: usize = 4;
 
 impl AdminContext {
+    /// Like [`Self::events`], for a caller who has the right on the channel's name.
+    pub(super) async fn events_for(
+        &self,
+        principal: &Principal,
+        name: &Name,
+        query: &EventQuery,
+    ) -> Result<EventPage, Rejection> {
+        let origin =
+            self.replica().read(|machine| machine.channel_by_name(name)?.attempts_origin());
+        principal.decide_attempts(origin)?;
+        self.events(name, query).await
+    }
+
     /// Returns one page of the retained events that `query` selects.
     pub(crate) async fn events(
         &self,
