@@ -34,6 +34,8 @@ type Erased struct {
 	Forwarded uint64 `json:"forwarded"`
 	// Results counts the results, failures and progress of the erased jobs.
 	Results uint64 `json:"results"`
+	// Attempts counts the attempts from the history of the erased jobs.
+	Attempts uint64 `json:"attempts"`
 	// Schedules names the schedules that are removed, because their events match.
 	Schedules []string `json:"schedules"`
 	// NotReached lists the places that may have copies, and need an erasure of their own.

@@ -188,4 +188,7 @@ func TestAHistoryHasEachFailedAttemptAndTheLast(t *testing.T) {
 		earliest = of.Ended
 	}
 	equal(t, len(must(q.Status(r.ctx, good)).History), 0)
+	until(t, "an erasure counts the attempts", func() bool {
+		return must(r.Erase(r.ctx, r.name, Erasure{Filter: "true", DryRun: true})).Attempts == uint64(len(endings))
+	})
 }

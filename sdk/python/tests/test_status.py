@@ -96,7 +96,7 @@ def test_a_history_has_each_failed_attempt_and_the_last(
 ) -> None:
     queue = either.queue(name, qos={"redelivery_delay": "10ms"}, channel_qos=HISTORY)
     for id in ("good", "bad", "flaky"):
-        queue.enqueue(0, id=id)
+        queue.enqueue(0, id=id, key=id)
     queue.work(fail_in_every_way, until_empty=True)
     cluster.until(lambda: len(queue.status("flaky").history) == 3)
     history = queue.status("flaky").history
@@ -109,6 +109,7 @@ def test_a_history_has_each_failed_attempt_and_the_last(
     assert abs(datetime.now(timezone.utc) - times[0]) < timedelta(minutes=2)
     [given_up] = queue.status("bad").history
     assert "no mailbox" in given_up.error and not queue.status("good").history
+    cluster.until(lambda: either.erase(name, key="flaky", dry_run=True).attempts == 3)
 
 
 def test_an_async_queue_has_a_history_only_with_the_property(cluster: Cluster, name: str) -> None:

@@ -25,6 +25,8 @@ export interface Erased {
   forwarded: number;
   /** The results, failures and progress of the erased jobs. */
   results: number;
+  /** The attempts from the history of the erased jobs. */
+  attempts: number;
   /** The schedules that are removed, because their events match. */
   schedules: string[];
   /** The places that may have copies, and need an erasure of their own. */
@@ -39,6 +41,7 @@ export interface ErasureAnswer {
   dead_letters: number;
   forwarded: number;
   results: number;
+  attempts?: number;
   schedules: string[];
   not_reached: string[];
 }
@@ -73,6 +76,7 @@ export async function erase(send: Send, path: string, options: EraseOptions): Pr
       deadLetters: answer.dead_letters,
       forwarded: answer.forwarded,
       results: answer.results,
+      attempts: answer.attempts ?? 0,
       schedules: answer.schedules,
       notReached: answer.not_reached,
     };

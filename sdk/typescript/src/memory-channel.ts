@@ -187,6 +187,11 @@ export class MemoryProxy {
     this.#pending.push(entry);
   }
 
+  /** The attempts that are noted for an event. */
+  historyOf(seq: number): ReportedAttempt[] {
+    return this.#entries.get(seq)?.history ?? [];
+  }
+
   /** Drops an event that is erased. */
   forget(seq: number): void {
     this.#entries.delete(seq);

@@ -46,10 +46,11 @@ export function eraseKey(
   const events = eventsOf(channel, key);
   const letters = channel.deadLetters.filter(({ event }) => event.partitionkey === key);
   const outcomes = results ? eventsOf(results, key) : [];
+  const attempts = [...channel.proxies.values()].flatMap((proxy) => events.flatMap(({ seq }) => proxy.historyOf(seq)));
   if (!dry_run) {
     channel.erase(events);
     results?.erase(outcomes);
   }
   const counts = { erased: events.length, dead_letters: letters.length, results: outcomes.length };
-  return { dry_run, ...counts, forwarded: 0, schedules: [], not_reached: [] };
+  return { dry_run, ...counts, attempts: attempts.length, forwarded: 0, schedules: [], not_reached: [] };
 }

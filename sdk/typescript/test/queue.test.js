@@ -606,7 +606,7 @@ testIn([CLUSTER], "a failure has a stack trace without data", async ({ client, n
 testIn([MEMORY, CLUSTER], "a history has each failed attempt and the last", async ({ client, name }) => {
   const channelQos = { job_history: true, retention: "7d" };
   const queue = client.queue(name, { qos: { redelivery_delay: "10ms" }, channelQos });
-  for (const id of ["good", "bad", "flaky"]) await queue.enqueue(0, { id });
+  for (const id of ["good", "bad", "flaky"]) await queue.enqueue(0, { id, key: id });
   const endings = [new Error("boom"), new Snooze(10), new Retry(10, { cause: new Error("busy") })];
   await queue.work(({ id, delivery }) => {
     if (id === "bad") throw new GiveUp("no mailbox");
@@ -625,4 +625,5 @@ testIn([MEMORY, CLUSTER], "a history has each failed attempt and the last", asyn
   assert.ok(Math.abs(Date.now() - times[0]) < 120_000);
   assert.match((await historyOf("bad"))[0].error, /no mailbox/);
   assert.deepEqual(await historyOf("good"), []);
+  await until(async () => (await client.erase(name, { key: "flaky", dryRun: true })).attempts === 3);
 });

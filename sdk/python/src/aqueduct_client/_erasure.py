@@ -24,6 +24,8 @@ class Erased:
     """The schedules that are removed, because their events match."""
     not_reached: tuple[str, ...]
     """The places that may have copies, and need an erasure of their own."""
+    attempts: int = 0
+    """The attempts from the history of the erased jobs."""
 
 
 async def erase(
@@ -56,5 +58,6 @@ async def erase(
                 results=answer["results"],
                 schedules=tuple(answer["schedules"]),
                 not_reached=tuple(answer["not_reached"]),
+                attempts=answer.get("attempts", 0),
             )
         body["resume"] = answer["resume"]

@@ -61,6 +61,7 @@ def erase(channel: Channel, results: Channel | None, body: Any) -> dict[str, Any
         "dead_letters": sum(entry.state == "dead_lettered" for entry in entries if entry),
         "forwarded": 0,
         "results": len(outcomes),
+        "attempts": sum(len(entry.history) for entry in entries if entry),
         "schedules": [],
         "not_reached": [],
     }
