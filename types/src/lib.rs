@@ -123,8 +123,8 @@ pub mod unstable {
     pub use crate::named_job::{JOB_ATTRIBUTE, read_job};
     pub use crate::node_trouble::NodeTrouble;
     pub use crate::order_key::{read_key, read_subject_and_id};
-    pub use crate::qos::QosEntry;
     pub use crate::qos::key::FOREVER;
+    pub use crate::qos::{QosEntry, is_attempts};
     pub use crate::shortened::{shorten, shortened};
     pub use crate::subject::read_subject;
 }

@@ -268,6 +268,12 @@ impl FromIterator<QosSetting> for Qos {
     }
 }
 
+/// Whether the channel with this name and these properties has the attempts of another channel's jobs.
+pub fn is_attempts(name: &crate::Name, qos: &Qos) -> bool {
+    name.as_str().ends_with(crate::limits::ATTEMPTS_SUFFIX)
+        && qos.value(QosKey::JOB_HISTORY) == Some(1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

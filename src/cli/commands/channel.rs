@@ -15,7 +15,8 @@ use crate::server::reports::other_qos;
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, output, values};
-use crate::types::{Code, EventType, Level, QosKey, QosSetting, advice, limits};
+use crate::types::unstable::is_attempts;
+use crate::types::{Code, EventType, Level, QosKey, QosSetting, advice};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, LabelChanges, OfferedType, OfferedTypes,
     RecordsReport,
@@ -253,9 +254,7 @@ fn show(channel: &ChannelReport, filters: &ChannelFilters, ids: &str) -> String 
         ]);
     }
     table.add_optional_column("filter", &own_filters(filters, &channel.proxies));
-    let is_attempts = channel.name.as_str().ends_with(limits::ATTEMPTS_SUFFIX)
-        && channel.qos.value(QosKey::JOB_HISTORY) == Some(1);
-    if is_attempts {
+    if is_attempts(&channel.name, &channel.qos) {
         text.push_str("consumers    none: it has the attempts that job_history keeps\n");
     } else if channel.proxies.is_empty() {
         text.push_str(concat!(

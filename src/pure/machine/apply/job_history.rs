@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::step::Answer;
 use crate::machine::{Channel, Machine, Publish, Reply, events};
+use crate::types::unstable::is_attempts;
 use crate::types::{
     ChannelId, Code, LaneQos, Name, PayloadKey, Qos, QosKey, Rejection, Seq, Side, limits,
 };
@@ -22,7 +23,7 @@ crate::machine::commands! { |machine, place|
 impl Channel {
     /// Whether it has the attempts of another channel's jobs. Only the machine makes such a channel.
     pub fn is_attempts(&self) -> bool {
-        self.name().as_str().ends_with(limits::ATTEMPTS_SUFFIX) && has_property(&self.qos)
+        is_attempts(self.name(), &self.qos)
     }
 
     /// Whether it has `job_history`, and is of a kind to which that applies.
