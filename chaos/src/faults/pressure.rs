@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use aqueduct::client::{Client, LaneChoice, Options, Publisher, SubscribeOptions};
+use aqueduct::client::{Client, LaneChoice, Options, Publisher, Puller, SubscribeOptions};
 use aqueduct::types::{Event, Name};
 use aqueduct::unstable::env::TokioRuntime;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ const BACKLOG_KEYS: u32 = 100_000;
 pub enum Pressure {
     /// Its keys have a rate, and a worker holds some jobs. It is purged. The cluster is idle afterwards, while erasure is often due.
     Backlog,
-    /// It has an index of keys and one of ids, and its channel is removed. The cluster is idle before that, while it is full.
+    /// It has an index of keys, one of ids, and failed attempts. Its channel is removed. The cluster is idle before that, while it is full.
     History,
     /// They expire.
     Ids,
@@ -85,9 +85,13 @@ impl Pressure {
             Pressure::Backlog => {
                 run(testbed, &format!("{proxy} --qos rate_limit_per_key=30/m")).await
             }
+            Pressure::History => {
+                let few = "--filter partitionkey<655 --qos max_deliveries=0";
+                run(testbed, &format!("{proxy} {few}")).await
+            }
             Pressure::LargeEvents => run(testbed, &proxy).await,
             Pressure::DeadLetters => run(testbed, &format!("{proxy} --filter data.total>1")).await,
-            Pressure::History | Pressure::Ids | Pressure::Unconsumed => Ok(()),
+            Pressure::Ids | Pressure::Unconsumed => Ok(()),
         }
     }
 
@@ -118,6 +122,17 @@ impl Pressure {
         Ok(())
     }
 
+    /// Takes some jobs. It fails those with a history, so that their attempts take room too.
+    async fn work(self, client: &Client, worker: &mut Puller) -> Result<()> {
+        let max = if self == Pressure::History { 200 } else { 20 };
+        let jobs = worker.fetch(max, Duration::from_millis(100)).await?;
+        if self == Pressure::History {
+            let tokens = Vec::from_iter(jobs.iter().filter_map(|job| worker.token(job)));
+            client.fail_tokens(&tokens, Duration::from_millis(1), &"x".repeat(500)).await;
+        }
+        Ok(())
+    }
+
     /// Publishes until the cluster refuses another channel's event too, and returns that refusal.
     async fn fill(self, testbed: &Testbed, client: &Client) -> Result<Option<String>> {
         let mut lanes = Vec::new();
@@ -126,15 +141,15 @@ impl Pressure {
             lanes.push(client.publisher(Name::new(*channel)?, LaneChoice::Fresh).await?);
         }
         let mut worker = None;
-        if self == Pressure::Backlog {
-            let proxy = SubscribeOptions::durable(Name::new("backlog-workers")?);
-            worker = Some(client.puller(Name::new("backlog")?, proxy).await?);
+        if let (Pressure::Backlog | Pressure::History, [channel]) = (self, self.channels()) {
+            let proxy = SubscribeOptions::durable(Name::new(format!("{channel}-workers"))?);
+            worker = Some(client.puller(Name::new(*channel)?, proxy).await?);
         }
         let deadline = Instant::now() + FULL_WITHIN;
         for lane in lanes.iter().cycle().take_while(|_| Instant::now() < deadline) {
             let _ = timeout(BURST_WITHIN, self.burst(lane)).await;
             if let Some(worker) = &mut worker {
-                let _ = timeout(BURST_WITHIN, worker.fetch(20, Duration::from_millis(100))).await;
+                let _ = timeout(BURST_WITHIN, self.work(client, worker)).await;
             }
             let error =
                 publish_survivor(testbed, REFUSED_FOR).await.err().map(|error| error.to_string());

@@ -87,6 +87,15 @@ impl<N: Net, E: Runtime> Actor<N, E> {
             client = connecting => Some(client),
         }
     }
+
+    /// Closes a client after its work. If that has failed, it notes the error under `key`, and pauses.
+    pub async fn close(&self, client: &Client, key: &str, ended: anyhow::Result<()>) {
+        client.close();
+        if let Err(error) = ended {
+            self.note(key, error.to_string());
+            self.pause(AGAIN, LoadPhase::Stop).await;
+        }
+    }
 }
 
 /// Sleeps for `time`, or forever if it is `None`.

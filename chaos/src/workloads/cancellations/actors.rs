@@ -41,7 +41,7 @@ impl<N: Net, E: Runtime, A: CancelAdmin> JobActor<N, E, A> {
                 () = self.actor.until(LoadPhase::Stop) => Ok(()),
                 ended = self.publish(&client) => ended,
             };
-            self.close(&client, ended).await;
+            self.actor.close(&client, "job_clients_failed", ended).await;
         }
     }
 
@@ -53,15 +53,7 @@ impl<N: Net, E: Runtime, A: CancelAdmin> JobActor<N, E, A> {
                 () = self.actor.until(LoadPhase::Stop) => Ok(()),
                 ended = self.take_jobs(&client, end) => ended,
             };
-            self.close(&client, ended).await;
-        }
-    }
-
-    async fn close(&self, client: &Client, ended: Result<()>) {
-        client.close();
-        if let Err(error) = ended {
-            self.actor.note("job_clients_failed", error.to_string());
-            self.actor.pause(AGAIN, LoadPhase::Stop).await;
+            self.actor.close(&client, "job_clients_failed", ended).await;
         }
     }
 

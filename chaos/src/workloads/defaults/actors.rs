@@ -20,8 +20,6 @@ const ORDERS_AT_ONCE: u32 = 10;
 /// A burst goes out in parts of this size.
 const BURST_PART: u32 = 1_000;
 const PUBLISH_EVERY: Duration = Duration::from_millis(200);
-/// The pause after a request that failed.
-const AGAIN: Duration = Duration::from_millis(200);
 
 /// The supplier or a worker.
 pub struct OrderActor<N, E> {
@@ -40,7 +38,7 @@ impl<N: Net, E: Runtime> OrderActor<N, E> {
                 () = self.actor.until(LoadPhase::Stop) => Ok(()),
                 ended = self.publish(&client, &mut last) => ended,
             };
-            self.close(&client, ended).await;
+            self.actor.close(&client, "order_clients_failed", ended).await;
         }
     }
 
@@ -52,15 +50,7 @@ impl<N: Net, E: Runtime> OrderActor<N, E> {
                 () = self.actor.until(LoadPhase::Stop) => Ok(()),
                 ended = self.take_orders(&client) => ended,
             };
-            self.close(&client, ended).await;
-        }
-    }
-
-    async fn close(&self, client: &Client, ended: Result<()>) {
-        client.close();
-        if let Err(error) = ended {
-            self.actor.note("order_clients_failed", error.to_string());
-            self.actor.pause(AGAIN, LoadPhase::Stop).await;
+            self.actor.close(&client, "order_clients_failed", ended).await;
         }
     }
 

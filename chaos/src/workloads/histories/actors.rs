@@ -19,8 +19,6 @@ const PUBLISH_EVERY: Duration = Duration::from_millis(250);
 const ASK_EVERY: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const PULL_WAIT: Duration = Duration::from_millis(300);
-/// The pause after a request that failed.
-const AGAIN: Duration = Duration::from_millis(200);
 
 /// A supplier, a worker or a reader.
 pub struct HistoryActor<N, E, A> {
@@ -38,7 +36,7 @@ impl<N: Net, E: Runtime, A: HistoryAdmin> HistoryActor<N, E, A> {
                 () = self.actor.until(LoadPhase::Stop) => Ok(()),
                 ended = self.publish(&client) => ended,
             };
-            self.close(&client, ended).await;
+            self.actor.close(&client, "job_clients_failed", ended).await;
         }
     }
 
@@ -49,7 +47,7 @@ impl<N: Net, E: Runtime, A: HistoryAdmin> HistoryActor<N, E, A> {
                 () = self.actor.until(LoadPhase::Stop) => Ok(()),
                 ended = self.take_jobs(&client) => ended,
             };
-            self.close(&client, ended).await;
+            self.actor.close(&client, "job_clients_failed", ended).await;
         }
     }
 
@@ -68,14 +66,6 @@ impl<N: Net, E: Runtime, A: HistoryAdmin> HistoryActor<N, E, A> {
                 let JobHistory { tenure, seq: found, attempts } = answer;
                 self.record(seq, began, CallKind::Answered { tenure, found, attempts });
             }
-        }
-    }
-
-    async fn close(&self, client: &Client, ended: Result<()>) {
-        client.close();
-        if let Err(error) = ended {
-            self.actor.note("job_clients_failed", error.to_string());
-            self.actor.pause(AGAIN, LoadPhase::Stop).await;
         }
     }
 
