@@ -9,9 +9,10 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use self::workers::Workers;
+use crate::bridge::add;
 use crate::filters::steps::{fails, ledger, publish, run, until};
 use crate::http::client::Http;
-use crate::support::{Cluster, SOON, cluster, secured_cluster};
+use crate::support::{Cluster, SOON, cluster, clusters, secured_cluster};
 use crate::webhooks::receiver::Receiver;
 
 async fn publish_jobs(cluster: &Cluster, channel: &str, key: &str, count: u64) {
@@ -106,4 +107,17 @@ async fn a_receive_from_a_fifo_queue_has_one_message_of_each_group() {
     crate::fair_keys::sqs(&http, "DeleteMessage", receipts[0].clone()).await;
     crate::fair_keys::expect(&http, "jobs.fifo", 10, &["a2"]).await;
     assert!(began.elapsed() >= Duration::from_millis(500));
+}
+
+#[tokio::test]
+async fn a_bridge_exports_each_key_at_its_rate() {
+    let [site, hub] = clusters([1, 1]).await;
+    add(&site, &hub.servers(), &["--export", "default"]).await;
+    site.until("the bridge has its proxy", |s| s["channels"][0]["proxies"][0].is_object()).await;
+    run(&site, "qos set default --proxy bridge.hq rate_limit_per_key=4/s").await;
+    let began = Instant::now();
+    publish_jobs(&site, "default", "large", 9).await;
+    publish_jobs(&site, "default", "small", 1).await;
+    hub.until("all have crossed", |s| s["channels"][0]["accepted"] == 10).await;
+    assert!(began.elapsed() >= Duration::from_secs(2));
 }

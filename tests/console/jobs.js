@@ -94,6 +94,20 @@ browserTest("a bare id finds a delayed job, which is started, and then its dead 
   await tab.find("region", "Event 1").waitFor();
 });
 
+browserTest("a finished job shows each attempt, with its worker and its error as text", async (open) => {
+  const proxy = await queue("noted", []);
+  await api("PATCH", "channels/noted/qos", { job_history: true, retention: "7d" });
+  await api("POST", "channels/noted/events/batch", [{ specversion: "1.0", source: "/shop", type: "mail", id: "m-1" }]);
+  await api("POST", `${proxy}/settle`, { nack: [(await pull(proxy, "mailer-1")).token], reason: ERROR, delay_ms: 1 });
+  await api("POST", `${proxy}/settle`, { ack: [(await pull(proxy, "mailer-2")).token] });
+  const tab = await open(proxy);
+  await tab.find("searchbox", "Find by id").fill("m-1");
+  await tab.find("button", "Find").click();
+  const attempts = tab.find("table", "Attempts").getByRole("row");
+  await attempts.filter({ hasText: "mailer-1" }).getByText(ERROR).waitFor();
+  await attempts.filter({ hasText: "mailer-2" }).getByText("succeeded").waitFor();
+});
+
 browserTest("a publisher cancels jobs, and is told whether each ran, waited or had ended", async (open) => {
   const proxy = await queue("unwanted", []);
   const event = (source) => ({ specversion: "1.0", source, type: "mail.send", id: "same" });
