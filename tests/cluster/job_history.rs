@@ -131,6 +131,7 @@ async fn a_history_outlasts(others: u64, settings: &[&str]) {
     }
     let restarts = cluster.local.nodes.iter_mut().map(|node| node.restart());
     futures::future::try_join_all(restarts).await.unwrap();
+    cluster.leader().await;
     assert_eq!(jobs.history("call-17").await, expected);
     assert_eq!(jobs.status("call-17").await.phase, JobPhase::Succeeded);
     assert_eq!(jobs.status("other-0").await.phase, JobPhase::Waiting);
