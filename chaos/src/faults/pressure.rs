@@ -222,7 +222,11 @@ impl Inject for Pressure {
         let refusal = refusal?;
         if *self == Pressure::History {
             idle(scene).await?;
-            scene.record(What::RemoveChannel { channel: self.channels()[0].into() });
+            // A channel of attempts goes with its origin.
+            let channel = Name::new(self.channels()[0])?;
+            for channel in [channel.attempts(), channel] {
+                scene.record(What::RemoveChannel { channel: channel.to_string() });
+            }
         }
         self.ease(testbed).await?;
         let resumed_after_ms = time_to_resume(testbed).await.map(|time| time.as_millis() as u64);
