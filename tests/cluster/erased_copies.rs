@@ -145,7 +145,7 @@ async fn a_schedule_whose_event_matches_is_removed() {
     }
     erase(&cluster, "q --key ann", json!({"schedules": ["for-ann"]})).await;
     erase(&cluster, "q --key ann", json!({"schedules": []})).await;
-    let arguments = "q --filter \"partitionkey = 'bob'\"";
+    let arguments = "q --filter \"key = 'bob'\"";
     erase(&cluster, arguments, json!({"schedules": ["for-bob"]})).await;
 }
 

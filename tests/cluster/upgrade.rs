@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::filters::steps::{order, words};
 use crate::support::{Cluster, both, cluster};
 
 async fn run(cluster: &Cluster, line: &str) -> Vec<Value> {
@@ -81,4 +82,22 @@ async fn a_new_cluster_has_the_new_defaults_and_an_urgent_event_passes_a_backlog
     assert_eq!(seqs(run(&cluster, pull).await), json!([1, 2]));
     run(&cluster, "pub default urgent --priority 1").await;
     assert_eq!(seqs(run(&cluster, pull).await), json!([6, 3]));
+}
+
+#[tokio::test]
+async fn a_filter_takes_key_once_no_older_node_can_evaluate_it() {
+    let line = "proxy create default w --from all --filter key='ada'";
+    let held_back = cluster(1, &["--protocol-version-max", "18"]).await;
+    for line in [line, "sub default --filter key='ada'"] {
+        let refused = both(&held_back.run(&words(line)).await);
+        assert!(refused.contains("write partitionkey"), "{line}: {refused}");
+    }
+    drop(held_back);
+
+    let cluster = cluster(1, &[]).await;
+    for key in ["bob", "ada"] {
+        run(&cluster, &format!("pub default x --key {key}")).await;
+    }
+    run(&cluster, line).await;
+    assert_eq!(order(&run(&cluster, "sub default --name w --until now").await), [2]);
 }

@@ -20,6 +20,8 @@ pub const NODE_LOG: Feature = Feature::new(19);
 pub const TOKEN_EXPIRY: Feature = Feature::new(19);
 /// Clients may present JWTs. Any node may come to lead, so all must read the identity in a relayed hello.
 pub const JWTS: Feature = Feature::new(19);
+/// A bare `key` in a filter reads the event's key. Any node may come to lead, and then evaluates the filter.
+pub const KEY_IN_FILTERS: Feature = Feature::new(19);
 
 /// Something that only peers of a later protocol version have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

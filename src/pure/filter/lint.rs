@@ -82,13 +82,6 @@ impl Lint<'_> {
         let name = read.span.of(self.text);
         if name.eq_ignore_ascii_case("NULL") {
             self.refuse(read.span, "there is no NULL", hints::NULL);
-        } else if name.eq_ignore_ascii_case("key") {
-            let cause = "key names a field, and not the key that events are published with";
-            self.refuse_unless_stored(
-                read.span,
-                cause,
-                "write partitionkey, or fields['key'] for the field",
-            );
         } else if let Some((digits, exponent)) = name.split_once(['e', 'E'])
             && Number::parse(name).is_some()
         {

@@ -57,7 +57,7 @@ pub use self::parse_error::ParseError;
 pub use self::selector::{Cause, Exclusion, Selector};
 pub use self::set::{Matches, Members, SelectorSet, is_error_reason};
 pub use self::subject::Subject;
-use self::syntax::Expr;
+use self::syntax::{Expr, KEY, Place};
 pub use self::value::Value;
 use crate::types::{Rejection, Subscription};
 
@@ -130,6 +130,22 @@ pub fn check(subscription: &Subscription) -> Result<(), Rejection> {
 /// Like [`check`], but a subscription may repeat the `stored` filter, in any spelling.
 pub fn check_unless_stored(asked: &Subscription, stored: Option<&str>) -> Result<(), Rejection> {
     if with_existing_text(asked.clone(), stored).filter() == stored { Ok(()) } else { check(asked) }
+}
+
+/// Refuses a new filter with a bare `key`, where a node of release 0.6.0 may evaluate it. That node would look only
+/// for a field, and drop the events.
+pub fn check_for_older_nodes(asked: &Subscription, stored: Option<&str>) -> Result<(), Rejection> {
+    let asked = with_existing_text(asked.clone(), stored);
+    let Some(text) = asked.filter().filter(|text| Some(*text) != stored) else { return Ok(()) };
+    for (read, _) in names::references(&Filter::parse_unchecked(text)?) {
+        if matches!(&read.place, Place::Attribute { lower, .. } if &**lower == KEY) {
+            let cause =
+                "a node of release 0.6.0 may evaluate this filter, and takes key for a field";
+            let hint = "write partitionkey, or fields['key'] for the field";
+            return Err(ParseError::new(text, read.span, cause, hint).into());
+        }
+    }
+    Ok(())
 }
 
 /// Refuses an expression that no cluster accepts, not even as the repetition of a stored filter.

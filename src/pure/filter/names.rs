@@ -90,7 +90,7 @@ impl Names {
 }
 
 /// Each name in the filter, and whether `EXISTS` stands before it.
-fn references(filter: &Filter) -> Vec<(&Reference, bool)> {
+pub(super) fn references(filter: &Filter) -> Vec<(&Reference, bool)> {
     let mut found = Vec::new();
     filter.root.walk(&mut |expr| match &expr.kind {
         Kind::Read(read) => found.push((read, false)),

@@ -13,7 +13,7 @@ use super::eval::Problem;
 use super::header::{HeaderRef, Stored, first};
 use super::json::{Document, Json};
 use super::origin::Origin;
-use super::syntax::{Attribute, Place, Segment};
+use super::syntax::{Attribute, KEY, Place, Segment};
 use super::value::Scalar;
 use crate::types::{
     CloudDefaults, DedupKey, EventBytes, Header, Name, OrderKey, Recipients, Seq, TypeRef, limits,
@@ -80,7 +80,9 @@ impl<'a> Subject<'a> {
             Place::Attribute { known, written, lower } => {
                 let header = self.header(steps)?;
                 match known.map(|known| self.attribute(known, header, steps)) {
-                    None | Some(Err(Problem::Missing)) => field(header, *known, written, lower),
+                    None | Some(Err(Problem::Missing)) => field(header, *known, written, lower)
+                        // The field comes first, because stored filters read it by this name.
+                        .or_else(|| (&**lower == KEY).then(|| partition_key(header))?),
                     Some(found) => return found,
                 }
             }

@@ -212,6 +212,9 @@ pub(super) enum Attribute {
     PackedFields,
 }
 
+/// The bare name of an event's key.
+pub(super) const KEY: &str = "key";
+
 impl Place {
     /// The place that a bare identifier names.
     pub fn attribute(written: &str) -> Place {

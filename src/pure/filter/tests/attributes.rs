@@ -53,8 +53,8 @@ fn an_identifier_is_the_attribute_of_the_cloud_event_or_else_a_field() {
             let found = error.is_none().then(|| serde_json::to_value(value).unwrap());
             let Header { fields, variable, .. } = &event.header;
             let has_field = fields.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
-            let has_key =
-                name == "partitionkey" && variable.iter().any(|(known, _)| known == "key");
+            let has_key = ["partitionkey", "key"].contains(&name)
+                && variable.iter().any(|(known, _)| known == "key");
             match cloud.get(&name.to_lowercase()) {
                 Some(attribute) => assert_eq!(found.as_ref(), Some(attribute), "{name} {event:?}"),
                 None => assert_eq!(found.is_some(), has_field || has_key, "{name} {event:?}"),

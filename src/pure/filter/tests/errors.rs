@@ -122,7 +122,6 @@ fn a_mistake_that_a_cluster_may_have_stored_is_refused_unless_it_is_repeated() {
     let table = r#"
         a OR b AND c → a OR b AND c → parentheses
         a XOR b AND c → a XOR b AND c → parentheses
-        key = 'c-17' → key → partitionkey
         'vip' IN (data.tags) → 'vip' IN (data.tags) → 'vip' IN data.tags
         type LIKE 'shop.*' → 'shop.*' → 'shop.%'
         (type NOT LIKE 'shop.*') AND a → 'shop.*' → 'shop.%'
@@ -134,7 +133,7 @@ fn a_mistake_that_a_cluster_may_have_stored_is_refused_unless_it_is_repeated() {
         let accepts = |stored| check_unless_stored(&asked, stored).is_ok();
         assert_eq!([Some(row[0]), Some("a"), None].map(accepts), [true, false, false]);
     }
-    assert_eq!(marked(&check_storable("key = 1 AND a = NULL").unwrap_err()), "NULL");
+    assert_eq!(marked(&check_storable("a LIKE 'x*' AND a = NULL").unwrap_err()), "NULL");
 }
 
 #[test]
@@ -156,4 +155,15 @@ fn check_refuses_with_a_bad_request() {
         assert_eq!(rejection.code, Code::BadRequest);
         assert!(rejection.message.contains(cause) && !rejection.hint.is_empty(), "{rejection}");
     }
+}
+
+#[test]
+fn older_nodes_get_no_new_filter_with_a_bare_key() {
+    let accepts = |text, stored| {
+        let asked = Subscription::default().with_filter(Some(text));
+        crate::filter::check_for_older_nodes(&asked, stored).is_ok()
+    };
+    assert!(!accepts("KEY = 'a'", None) && !accepts("EXISTS key", Some("a")));
+    assert!(accepts("key  = 'a'", Some("key = 'a'")));
+    assert!(accepts("partitionkey = fields['key'] OR data.key = header['key']", None));
 }

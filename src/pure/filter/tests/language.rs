@@ -109,7 +109,7 @@ fn fields_work_as_the_command_line_stores_them() {
         customer_id = 5 AND größe = 3 AND fields["Any Name"]
         type = 'event' AND fields['type'] = 'mine'
         nan > 0 → cast
-        header['key'] = partitionkey AND header['trace-id'] = 9
+        key = 'k1' AND header['key'] = partitionkey AND header['trace-id'] = 9
         EXISTS header['none'] OR EXISTS (none) → false
         event.priority → -4
         event.size → 5

@@ -13,6 +13,7 @@ use crate::types::{
     ChannelId, Code, ConsumerIdentity, MemberCluster, ProxyId, Rejection, Start, Subscription,
     limits,
 };
+use crate::wire::features::KEY_IN_FILTERS;
 use crate::wire::{
     Attach, AttachTarget, Attached, Closed, Credit, FlowMode, LeaseTerms, Moved, Nack, Pull,
     PullNamed, Settle, SettleConfirmed, SettleReported,
@@ -32,14 +33,20 @@ pub(super) struct Consumer {
 fn check_filter(attach: &Attach, view: &impl View) -> Result<(), Rejection> {
     let in_use =
         |types: &Subscription| Ok(types.filter().map_or(Ok(()), filter::check_storable)?);
+    let new = |types: &Subscription, stored: Option<&str>| {
+        if types.filter().is_some() && !KEY_IN_FILTERS.is_in(view.protocol()) {
+            filter::check_for_older_nodes(types, stored)?;
+        }
+        filter::check_unless_stored(types, stored)
+    };
     match &attach.target {
         AttachTarget::Volatile { types, resume_after: Some(_), .. } => in_use(types),
-        AttachTarget::Volatile { types, .. } => filter::check(types),
+        AttachTarget::Volatile { types, .. } => new(types, None),
         AttachTarget::Durable { name, types, .. } if is_of_bridge(name) => in_use(types),
         AttachTarget::Durable { name, types, .. } => {
             let stored =
                 view.channel(&attach.channel).and_then(|of| view.proxy_filter(of.id, name));
-            filter::check_unless_stored(types, stored.as_deref())
+            new(types, stored.as_deref())
         }
     }
 }

@@ -112,6 +112,10 @@ impl<C: Cluster> View for LazyView<'_, C> {
         self.cluster.read(|machine| MachineView(machine).channel_name(channel))
     }
 
+    fn protocol(&self) -> u16 {
+        self.cluster.read(|machine| MachineView(machine).protocol())
+    }
+
     fn attempts_origin(&self, name: &Name) -> Option<Name> {
         self.cluster.read(|machine| MachineView(machine).attempts_origin(name))
     }

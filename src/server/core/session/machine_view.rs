@@ -109,6 +109,10 @@ impl View for MachineView<'_> {
         Some(self.0.channel(channel)?.name().clone())
     }
 
+    fn protocol(&self) -> u16 {
+        self.0.level().version()
+    }
+
     fn attempts_origin(&self, name: &Name) -> Option<Name> {
         self.0.channel_by_name(name)?.attempts_origin()
     }

@@ -73,6 +73,9 @@ pub trait View {
     /// The name of a channel.
     fn channel_name(&self, channel: ChannelId) -> Option<Name>;
 
+    /// The protocol version that the log has begun, and which every later leader speaks.
+    fn protocol(&self) -> u16;
+
     /// The channel whose job history this one has, if it has one's.
     fn attempts_origin(&self, name: &Name) -> Option<Name>;
 

@@ -102,7 +102,12 @@ impl AdminContext {
             let leg = legs.iter().find(|leg| (leg.way, leg.source()) == place)?;
             leg.types.filter().map(String::from)
         });
-        filter::check_unless_stored(&Subscription::default().with_filter(filter), stored.as_deref())
+        let (asked, stored) = (Subscription::default().with_filter(filter), stored.as_deref());
+        // The other cluster evaluates the filter of an import, and its release is not known here.
+        if place.0 == Direction::Import {
+            filter::check_for_older_nodes(&asked, stored)?;
+        }
+        self.replica().read(|machine| super::filters::check_filter(machine, &asked, stored))
     }
 
     /// The legs that an update is about to remove.

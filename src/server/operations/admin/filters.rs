@@ -10,6 +10,7 @@ use crate::types::{Direction, Leg, Name, Rejection, Side, Subscription};
 use crate::wire::admin::{
     AdminFilter, BridgeFilters, ChannelFilters, FilterChanged, LegFilter, ProxyFilter, Target,
 };
+use crate::wire::features::KEY_IN_FILTERS;
 
 /// The most runs of pending events that [`unevaluated`] walks under the state machine's lock.
 const RUNS_MAX: usize = 256;
@@ -78,10 +79,22 @@ impl AdminContext {
 pub(super) fn draft_filter(target: Target, expression: Option<&str>) -> Draft {
     let asked = Subscription::default().with_filter(expression);
     Box::new(move |machine| {
-        filter::check_unless_stored(&asked, stored_filter(machine, &target)?.as_deref())?;
+        check_filter(machine, &asked, stored_filter(machine, &target)?.as_deref())?;
         let target = ResolvedTarget::new(machine, &target)?.target();
         Ok(Command::SetFilter { target, filter: text(&asked) })
     })
+}
+
+/// Refuses a filter that cannot work in this cluster, unless it repeats the `stored` one.
+pub(super) fn check_filter(
+    machine: &Machine,
+    asked: &Subscription,
+    stored: Option<&str>,
+) -> Result<(), Rejection> {
+    if !KEY_IN_FILTERS.is_in(machine.level().version()) {
+        filter::check_for_older_nodes(asked, stored)?;
+    }
+    filter::check_unless_stored(asked, stored)
 }
 
 fn stored_filter(machine: &Machine, target: &Target) -> Result<Option<String>, Rejection> {

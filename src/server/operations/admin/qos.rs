@@ -8,6 +8,7 @@ use self::target::unknown_admin;
 pub(super) use self::target::{ResolvedTarget, find_channel};
 use super::context::{AdminContext, after_change};
 use super::drafts::{Draft, finished};
+use super::filters::check_filter;
 use super::rejections::unexpected_reply;
 use super::report;
 use crate::core::filter;
@@ -136,7 +137,7 @@ impl AdminContext {
         Ok(Box::new(move |machine| {
             let found = find_channel(machine, &channel)?;
             let stored = found.admins().get(side, &name).unwrap_or_default();
-            filter::check_unless_stored(&types, stored.types.filter())?;
+            check_filter(machine, &types, stored.types.filter())?;
             Ok(Command::CreateAdmin { channel: found.id(), side, name, qos, types })
         }))
     }
@@ -211,7 +212,7 @@ impl AdminContext {
                 start.or_new().check(&channel, next_seq.unwrap_or(1), now)?;
             }
             let stored = existing.and_then(|proxy| proxy.types().filter());
-            filter::check_unless_stored(&types, stored)?;
+            check_filter(machine, &types, stored)?;
             let types = filter::with_existing_text(types, stored);
             let channel = found.id();
             let qos = QosEntry::collect(settings);
