@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{both, cluster, finish, nothing_lost};
+use crate::support::{Cluster, both, cluster, finish, nothing_lost};
 
 fn ids(cluster_answer: &Value) -> BTreeSet<u64> {
     let members = cluster_answer["members"].as_array().into_iter().flatten();
@@ -110,4 +111,18 @@ async fn a_node_away_longer_than_the_log_catches_up_by_snapshot() {
     assert!(moved.status.success(), "{}", both(&moved));
     let deliveries = cluster.drain("default", "idle", "3").await;
     nothing_lost(&acks, &deliveries);
+}
+
+#[tokio::test]
+async fn a_member_that_is_killed_or_hangs_is_listed_as_down() {
+    let mut cluster = cluster(3, &[]).await;
+    let follower = cluster.leader().await % 3 + 1;
+    let role = async |cluster: &Cluster| {
+        let members = cluster.lines(&["cluster"]).await.remove(0)["members"].take();
+        members.as_array().unwrap().iter().find(|it| it["id"] == follower).unwrap()["role"].clone()
+    };
+    cluster.local.node(follower).unwrap().signal(Signal::STOP).unwrap();
+    assert_eq!(role(&cluster).await, "down");
+    cluster.local.node(follower).unwrap().kill().await.unwrap();
+    assert_eq!(role(&cluster).await, "down");
 }
