@@ -50,6 +50,33 @@ async fn a_stop_lets_the_running_job_finish_and_begins_no_other() {
 }
 
 #[tokio::test]
+async fn a_thawed_worker_starts_no_job_that_another_has_taken() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w", "--qos", "ack_wait=2s"]).await;
+    cluster.lines(&["pub", "default", "job", "--count", "2"]).await;
+    let go_on = cluster.path("go-on");
+    let script = format!("echo begun >&2; until [ -e '{}' ]; do sleep 0.05; done", go_on.display());
+    let words = ["sub", "default", "--name", "w", "--prefetch", "2", "--exec", &script];
+    let mut sub =
+        cluster.command(&words).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let pid = Pid::from_raw(sub.id().unwrap() as i32).unwrap();
+    let mut said = BufReader::new(sub.stderr.take().unwrap()).lines();
+    let mut next_line = async || timeout(SOON, said.next_line()).await.unwrap().unwrap().unwrap();
+    while next_line().await != "begun" {}
+    kill_process(pid, Signal::STOP).unwrap();
+    assert_eq!(cluster.lines(&["sub", "default", "--name", "w", "--max", "2"]).await.len(), 2);
+    std::fs::write(&go_on, "").unwrap();
+    kill_process(pid, Signal::CONT).unwrap();
+    loop {
+        let line = next_line().await;
+        assert_ne!(line, "begun");
+        if line.contains("event 2 was cancelled or lost its lease") {
+            break;
+        }
+    }
+}
+
+#[tokio::test]
 async fn limits_that_cannot_apply_are_refused() {
     let cluster = cluster(1, &[]).await;
     for (flags, named) in

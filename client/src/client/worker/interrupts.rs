@@ -158,13 +158,19 @@ impl Settler {
     /// For `sub --exec`: completes when the job is cancelled or has lost its lease.
     #[doc(hidden)]
     pub async fn interrupted(&self, delivery: &Delivery) -> Interruption {
-        let client = Client { client_guard: self.attachment.client_guard.clone() };
         let token = self.token(delivery);
         loop {
             sleep(CHECK_INTERVAL).await;
-            if let Some((_, why)) = renew(&client, token.as_slice()).await.pop() {
+            if let Some(why) = self.refused_renewal(token).await {
                 return why;
             }
         }
+    }
+
+    /// For `sub --exec`: renews a lease now, and says why its job must not run.
+    #[doc(hidden)]
+    pub async fn refused_renewal(&self, token: Option<DeliveryToken>) -> Option<Interruption> {
+        let client = Client { client_guard: self.attachment.client_guard.clone() };
+        renew(&client, &[token?]).await.pop().map(|(_, why)| why)
     }
 }

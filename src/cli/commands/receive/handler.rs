@@ -134,10 +134,20 @@ impl Handler {
             }
             Action::Exec(script, job_timeout) => {
                 for delivery in batch {
-                    if shutdown.is_requested() {
-                        break;
+                    // The event may have waited in a buffer while this process was frozen.
+                    let token = settler.token(delivery);
+                    let refused = tokio::select! { biased;
+                        () = shutdown.requested() => break,
+                        refused = settler.refused_renewal(token) => refused,
+                    };
+                    if refused.is_some() {
+                        notes::say(format_args!(
+                            "note: event {} was cancelled or lost its lease, so no command runs for it",
+                            self.unhandled.remove(0)
+                        ));
+                        continue;
                     }
-                    let proxy = settler.token(delivery).map(|token| token.proxy);
+                    let proxy = token.map(|token| token.proxy);
                     let reached = exec::interruption(settler, delivery, *job_timeout);
                     let outcome =
                         exec::run(script, &self.channel, delivery, reached, shutdown).await;
