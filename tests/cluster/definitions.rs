@@ -270,3 +270,15 @@ async fn every_pause_reaches_another_cluster_and_ends_only_if_a_file_says_so() {
     assert_eq!(pauses(&target).await, [0, 0]);
     assert_eq!(changes(&target, "apply all.toml").await, json!([]));
 }
+
+#[tokio::test]
+async fn a_file_that_exceeds_its_own_new_quota_needs_consent() {
+    let [cluster] = clusters([1]).await;
+    let quota = "[quotas.shop]\nchannels = ['shop.*']\nmax_channels = 1\n";
+    write(&cluster, "all.toml", &format!("{quota}[channels.'shop.a']\n[channels.'shop.b']\n"));
+    let refused = run(&cluster, "apply all.toml -o json", 3).await;
+    assert!(refused.contains("allows 1 channels, and the file adds 2"), "{refused}");
+    assert!(!run(&cluster, "export", 0).await.contains("shop"));
+    run(&cluster, "apply all.toml --yes", 0).await;
+    assert!(run(&cluster, "export", 0).await.contains("shop.b"));
+}

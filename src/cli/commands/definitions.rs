@@ -120,6 +120,11 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
     let dry_run = flags.dry_run || flags.check;
     let mut plan = plan::plan(&file, &cluster, pruned);
     check::plan(&file, &cluster, &plan, dry_run).map_err(located)?;
+    match check::new_quotas(&file, &plan) {
+        // A cluster can have more than a quota allows, and its export must be usable.
+        Err(excess) if flags.yes => source.warn(&[excess]),
+        checked => checked.map_err(located)?,
+    }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     trial::run(&file, &cluster, &plan, Timestamp(now.as_micros() as u64)).map_err(located)?;
     let secrets = Secrets::prepare(&file, directory, &plan.changes).map_err(located)?;

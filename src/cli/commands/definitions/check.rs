@@ -229,6 +229,25 @@ fn quotas(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
     Ok(())
 }
 
+/// Finds a new quota that the plan's other new definitions exceed. The cluster takes it, because it comes last.
+pub fn new_quotas(file: &File, plan: &Plan) -> Result<(), Fault> {
+    for quota in &plan.changes {
+        let (None, Some(Definition::Quota(spec))) = (&quota.old, &quota.new) else { continue };
+        for &resource in QuotaResource::ALL {
+            let Some(max) = spec.limit(resource) else { continue };
+            let is_added = |of: &&Change| adds(of, resource) && spec.covers(of.key.channel());
+            let added = plan.changes.iter().filter(is_added).count();
+            if added as u64 > max {
+                let message = format!("it allows {max} {resource}, and the file adds {added}");
+                let hint =
+                    "raise the limit; with --yes, all are created and no further ones can be";
+                return Err(file.refusal(&quota.key, refusal(&message, hint)));
+            }
+        }
+    }
+    Ok(())
+}
+
 fn adds(change: &Change, resource: QuotaResource) -> bool {
     match (resource, change.key.kind) {
         (QuotaResource::Channels, Kind::Channel)
