@@ -161,7 +161,7 @@ fn page_text(of: &ProxyName, page: &JobPage) -> String {
             if matches!(job.state, JobState::Running | JobState::Finished | JobState::Spent) {
                 "-"
             } else {
-                "now"
+                "due"
             };
         let remark = if job.waits_for_room {
             " (output full)"
