@@ -6,7 +6,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-use crate::support::{Cluster, SOON, cluster};
+use crate::support::{Cluster, SOON, cluster, tls_cluster};
 
 /// Names the program that this test's binary is to be.
 const PROGRAM: &str = "FIRST_DAY_PROGRAM";
@@ -40,6 +40,10 @@ impl Program {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", TEST, "--nocapture"]).env(PROGRAM, name);
         command.env("AQUEDUCT_SERVERS", cluster.servers()).stdout(Stdio::piped());
+        if cluster.path("certs").exists() {
+            command.env("AQUEDUCT_CA_FILE", cluster.path("certs/ca.pem"));
+            command.env("AQUEDUCT_TOKEN_FILE", cluster.path("client.token"));
+        }
         let mut child = command.kill_on_drop(true).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         Program(child, lines)
@@ -104,4 +108,11 @@ async fn the_examples_of_queues_print_what_their_guides_say() {
         }
         assert!(program.0.wait().await.unwrap().success(), "{name}");
     }
+}
+
+#[tokio::test]
+async fn the_program_that_watches_works_with_tls_and_a_token() {
+    let cluster = tls_cluster(1, "").await;
+    let mut watch = Program::start("watch", &cluster);
+    watch.until_it_prints(|line| line.ends_with("the leader is Some(1)")).await;
 }
