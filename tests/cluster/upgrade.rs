@@ -88,7 +88,12 @@ async fn a_new_cluster_has_the_new_defaults_and_an_urgent_event_passes_a_backlog
 async fn a_filter_takes_key_once_no_older_node_can_evaluate_it() {
     let line = "proxy create default w --from all --filter key='ada'";
     let held_back = cluster(1, &["--protocol-version-max", "18"]).await;
-    for line in [line, "sub default --filter key='ada'"] {
+    let others = [
+        "sub default --filter key='ada'",
+        "events ls default --filter key='ada'",
+        "events erase default --filter key='ada' --yes",
+    ];
+    for line in others.into_iter().chain([line]) {
         let refused = both(&held_back.run(&words(line)).await);
         assert!(refused.contains("write partitionkey"), "{line}: {refused}");
     }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cut, Target};
 use crate::types::{Direction, FilterErrors, Leg, Level, Name, OnFilterError, Seq, Side};
+use crate::wire::features::{Feature, KEY_IN_FILTERS};
 
 /// The result of `set_filter`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -170,6 +171,66 @@ impl LegFilter {
             filter: leg.types.filter().map(str::to_string),
             admin_filter: None,
             errors: (leg.way == Direction::Export).then(FilterErrors::default),
+        }
+    }
+}
+
+/// The gate that a request with this filter needs. An older leader would take a bare `key` for a field, and select
+/// other events.
+pub(super) fn gate_of_filter(filter: Option<&str>) -> Option<(Feature, &'static str)> {
+    let feature = "a filter with a bare key (write partitionkey, or fields['key'] for the field)";
+    filter.is_some_and(has_bare_key).then_some((KEY_IN_FILTERS, feature))
+}
+
+/// Whether the word `key` stands outside of quotes and paths. A client has no parser of filters.
+fn has_bare_key(filter: &str) -> bool {
+    let (mut unquoted, mut open, mut chars) = (String::new(), None, filter.chars());
+    while let Some(c) = chars.next() {
+        match open {
+            None if c == '\'' || c == '"' => open = Some(c),
+            None => unquoted.push(c),
+            Some(_) if c == '\\' => {
+                chars.next();
+            }
+            Some(quote) if c == quote => {
+                open = None;
+                unquoted.push(' ');
+            }
+            Some(_) => {}
+        }
+    }
+    let mut words = unquoted.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '.');
+    words.any(|word| word.eq_ignore_ascii_case("key"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{AdminServiceRequest as Request, Erasure, EventQuery};
+    use super::*;
+
+    #[test]
+    fn no_request_with_a_bare_key_in_its_filter_goes_to_an_older_node() {
+        let refusals = |text: &str, version: u16| {
+            let (name, filter) = (|| Name::new("q").unwrap(), || Some(text.to_string()));
+            let query = || EventQuery { filter: filter(), ..EventQuery::default() };
+            let target = Target::Proxy { channel: name(), proxy: name() };
+            let set_filter = Request::SetFilter { target, filter: filter(), accepted: None };
+            let erasure = Erasure::Filter(text.into());
+            let requests = [
+                Request::Events { channel: name(), query: query() },
+                Request::Subjects { channel: name(), query: query() },
+                Request::Purge { channel: name(), proxy: name(), filter: filter(), cursor: None },
+                Request::EraseEvents { channel: name(), erasure, dry_run: false, cursor: None },
+                Request::Redefine { requests: vec![set_filter.clone()], accepted: None },
+                set_filter,
+            ];
+            requests.map(|request| request.check_version("node 1", version).is_err())
+        };
+        for text in ["NOT EXISTS key", "(KEY='a')", r"a = 'it\'s' OR key IN ('a')", "'a'=key"] {
+            assert_eq!((refusals(text, 18), refusals(text, 19)), ([true; 6], [false; 6]), "{text}");
+        }
+        for text in ["partitionkey = fields['key']", "data.key = key_id", r#"a = "\" key ' key""#] {
+            assert_eq!(refusals(text, 18), [false; 6], "{text}");
         }
     }
 }

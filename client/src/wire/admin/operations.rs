@@ -321,7 +321,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     /// Replaces or removes the filter of a proxy, a consumer admin or a supplier admin.
     priv fn set_filter(target: Target, filter: Option<String>, accepted as _accepted: Option<LossConsent>)
         -> Answer<FilterChanged> = SetFilter {
-        kind: Idempotent, on: Leader, needs: manage(target.channel()), record: of_target(target), outcome: None,
+        kind: Idempotent, on: Leader, since: gate_of_filter(filter.as_deref()),
+        needs: manage(target.channel()), record: of_target(target), outcome: None,
         draft: Some(filters::draft_filter(target, filter.as_deref())),
         handler: call.changed(admin.set_filter(&target, filter.as_deref()).await)
     }
@@ -348,7 +349,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
 
     /// Returns one page of a channel's retained events, without consuming them.
     priv fn events(channel: Name, query: EventQuery) -> Answer<EventPage> = Events {
-        kind: Read, on: Leader, needs: of_query(channel, query), record: None, outcome: None, draft: None,
+        kind: Read, on: Leader, since: gate_of_filter(query.filter.as_deref()),
+        needs: of_query(channel, query), record: None, outcome: None, draft: None,
         handler: call.read(admin.events_for(caller, &channel, &query)).await
     }
 
@@ -362,7 +364,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     /// one request is bounded, and the answer has the `cursor` for the next one.
     priv fn purge(channel: Name, proxy: Name, filter: Option<String>, cursor: Option<PurgeCursor>)
         -> Answer<Purged> = Purge {
-        kind: Change, on: Leader, needs: manage(channel), record: performed(Proxy, "purged", Some(channel), proxy),
+        kind: Change, on: Leader, since: gate_of_filter(filter.as_deref()),
+        needs: manage(channel), record: performed(Proxy, "purged", Some(channel), proxy),
         outcome: Some(Dropped(answer.value.purged)), draft: None,
         handler: call.changed(admin.purge(&channel, &proxy, filter.as_deref(), cursor).await)
     }
@@ -783,7 +786,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     /// Like `events`, for the last event of each subject in a channel with `keep_last`. Every page reaches
     /// to the channel's current end, so a subject that changes between two pages is listed again.
     pub fn subjects(&channel: Name, &query: EventQuery) -> Answer<EventPage> = Subjects {
-        kind: Read, on: Leader, needs: of_query(channel, query), record: None, outcome: None, draft: None,
+        kind: Read, on: Leader, since: gate_of_filter(query.filter.as_deref()),
+        needs: of_query(channel, query), record: None, outcome: None, draft: None,
         handler: call.read(admin.subjects(&channel, &query)).await
     }
 
@@ -916,7 +920,8 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     #[doc(hidden)]
     pub fn redefine(requests: Vec<AdminServiceRequest>, accepted: Option<AcceptedLosses>) -> Answer<Redefined> = Redefine {
         // Each of its requests has its own record and draft.
-        kind: Change, on: Leader, needs: AnyUser, record: None, outcome: None, draft: None,
+        kind: Change, on: Leader, since: requests.iter().find_map(AdminServiceRequest::since),
+        needs: AnyUser, record: None, outcome: None, draft: None,
         handler: call.changed(admin.redefine(caller, requests, accepted).await)
     }
 
@@ -1027,7 +1032,9 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
     priv fn erase_events(channel: Name, erasure: Erasure, dry_run: bool, cursor: Option<ErasureCursor>)
         -> Answer<Erased> = EraseEvents {
         // The record leaves out the key or the filter, which would say whose data it was.
-        kind: Change, on: Leader, needs: manage(channel),
+        kind: Change, on: Leader,
+        since: match erasure { Erasure::Filter(filter) => gate_of_filter(Some(filter.as_str())), Erasure::Key(_) => None },
+        needs: manage(channel),
         record: performed(Other("events"), "erased", Some(channel), channel).filter(|_| !dry_run),
         outcome: Some(Erasure(&answer.value)), draft: None,
         handler: call.changed(admin.erase_events(caller, channel, erasure, dry_run, cursor).await)
