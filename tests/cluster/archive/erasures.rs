@@ -222,7 +222,7 @@ async fn an_erasure_reaches_the_copies_in_a_removed_channel_and_never_the_origin
 }
 
 #[tokio::test]
-async fn a_filter_is_not_applied_if_it_is_mistyped_or_was_for_a_later_channel_of_the_name() {
+async fn an_erasure_is_not_applied_if_it_was_mistyped_refused_or_for_a_later_channel_of_the_name() {
     let cluster = cluster(1, &[]).await;
     let (url, _archiver) = archive(&cluster).await;
     let setup = [
@@ -231,6 +231,8 @@ async fn a_filter_is_not_applied_if_it_is_mistyped_or_was_for_a_later_channel_of
         "channel create emptied --qos history_events=0",
         "proxy create emptied workers",
         "pub emptied x --field region=eu",
+        "channel create removed",
+        "pub removed x --key ann",
     ];
     run_all(&cluster, &setup).await;
     let moment = log_index(&cluster).await;
@@ -242,8 +244,11 @@ async fn a_filter_is_not_applied_if_it_is_mistyped_or_was_for_a_later_channel_of
         "channel create remade",
         "pub remade x --key ann",
         "events erase remade --filter id='1' --yes",
+        "channel rm removed --yes",
     ];
     run_all(&cluster, &later).await;
+    let refused = both(&cluster.run(&words("events erase removed --key ann --yes")).await);
+    assert!(refused.contains("there is no channel 'removed'"), "{refused}");
     until_archived(&cluster, &url).await;
 
     let report = restore(&cluster, &format!("{url} --until index:{moment}")).await;

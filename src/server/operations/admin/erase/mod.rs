@@ -90,7 +90,7 @@ impl AdminContext {
             Ok(paused.unwrap_or_else(|| {
                 let reach = Reach::of(machine, &name, caller, is_by_key);
                 let mut work = Work::new((channel, request), reach, is_by_key);
-                work.do_next((!dry_run).then(|| Step::Note(text.clone())));
+                work.note = (!dry_run).then(|| text.clone());
                 let results = results::channel_of(&name);
                 work.is_unknown = first.is_none()
                     && results.is_none_or(|results| machine.channel_by_name(&results).is_none());
@@ -218,7 +218,12 @@ impl Request {
         }
         let Request { admin, name, work, mut result, .. } = self;
         if work.is_unknown && work.steps.is_empty() {
-            admin.replica().read(|machine| find_channel(machine, &name).map(|_| ()))?;
+            let found = admin.replica().read(|machine| find_channel(machine, &name).map(|_| ()));
+            found.map_err(|why| {
+                why.hint(
+                    "nothing was erased: check the name. If you restore a removed channel, repeat the erasure then",
+                )
+            })?;
         }
         result.not_reached = work.reach.not_reached.clone();
         if !work.steps.is_empty() {
@@ -229,8 +234,12 @@ impl Request {
 
     /// A step that fails can be taken again.
     async fn take(&mut self, step: Step) -> Result<(), Rejection> {
+        // An erasure in an unknown channel is refused, so a restore must not repeat it.
+        if let Some(text) = self.work.note.clone().filter(|_| !self.work.is_unknown) {
+            self.note(text).await?;
+            self.work.note = None;
+        }
         match step {
-            Step::Note(text) => self.note(text).await?,
             Step::Schedules => self.remove_schedules().await?,
             Step::Round(done) => self.work.begin_round(done),
             Step::Search(place, pass) => self.begin_search(place, pass),
@@ -464,7 +473,7 @@ impl Request {
             let has_texts = place.role == Role::Own || machine.proxies(channel).next().is_some();
             Some((channel, has_texts && machine.check_protection(&command).is_ok()))
         });
-        match found.filter(|_| !self.result.dry_run) {
+        match found.filter(|_| !self.result.dry_run && !self.work.is_unknown) {
             Some((channel, true)) => {
                 self.admin.erase(channel, SeqRanges::new(), is_by_key).await?;
             }

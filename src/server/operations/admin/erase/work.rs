@@ -27,8 +27,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone)]
 pub(super) enum Step {
-    /// Puts the key or the filter into the log.
-    Note(String),
     /// Removes the schedules that would publish such an event again.
     Schedules,
     /// Begins a round of searches, after this many.
@@ -68,6 +66,8 @@ pub(super) struct Work {
     pub keeps_held: bool,
     /// Whether nothing has shown yet that there ever was a channel with this name.
     pub is_unknown: bool,
+    /// The key or the filter, until it is in the log.
+    pub note: Option<String>,
     held: Vec<Step>,
     held_count: u64,
     is_by_key: bool,
@@ -94,6 +94,7 @@ impl Work {
             kept_jobs: None,
             keeps_held: false,
             is_unknown: false,
+            note: None,
             held: Vec::new(),
             held_count: 0,
             is_by_key,
