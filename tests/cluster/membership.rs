@@ -115,14 +115,17 @@ async fn a_node_away_longer_than_the_log_catches_up_by_snapshot() {
 
 #[tokio::test]
 async fn a_member_that_is_killed_or_hangs_is_listed_as_down() {
-    let mut cluster = cluster(3, &[]).await;
-    let follower = cluster.leader().await % 3 + 1;
-    let role = async |cluster: &Cluster| {
-        let members = cluster.lines(&["cluster"]).await.remove(0)["members"].take();
+    let mut cluster = cluster(4, &[]).await;
+    let leader = cluster.leader().await;
+    let [follower, successor, removed] = [0, 1, 2].map(|nth| (leader + nth) % 4 + 1);
+    let role = async |cluster: &Cluster, line: String| {
+        let words = Vec::from_iter(line.split(' '));
+        let members = cluster.lines(&words).await.remove(0)["members"].take();
         members.as_array().unwrap().iter().find(|it| it["id"] == follower).unwrap()["role"].clone()
     };
     cluster.local.node(follower).unwrap().signal(Signal::STOP).unwrap();
-    assert_eq!(role(&cluster).await, "down");
+    assert_eq!(role(&cluster, "cluster".into()).await, "down");
     cluster.local.node(follower).unwrap().kill().await.unwrap();
-    assert_eq!(role(&cluster).await, "down");
+    assert_eq!(role(&cluster, format!("cluster transfer {successor}")).await, "down");
+    assert_eq!(role(&cluster, format!("cluster remove {removed}")).await, "down");
 }

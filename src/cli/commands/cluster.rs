@@ -5,7 +5,6 @@ use serde::Serialize;
 use super::{clusters, release};
 use crate::args::{ClusterAction, Common};
 use crate::client::AdminError;
-use crate::server::reports::members_now;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{confirm, connect, output};
 use crate::types::{NodeId, advice};
@@ -35,7 +34,7 @@ pub async fn run(common: &Common, action: &ClusterAction) -> Result<Exit, Failur
         ClusterAction::Init => explain(common, INIT).await?,
         ClusterAction::Join => explain(common, JOIN).await?,
         ClusterAction::Ls => {
-            let answer = members_now(&connect::admin(common)?).await?;
+            let answer = connect::admin(common)?.cluster().await?;
             output::result(common.output, &answer, members);
         }
         ClusterAction::FinishUpgrade { yes } => finish_upgrade(common, *yes).await?,

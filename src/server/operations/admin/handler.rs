@@ -133,6 +133,12 @@ impl AdminHandler {
             }
             None => self.execute_logged(&principal, context, request).await,
         };
+        // A node that joins or rejoins needs only the configuration.
+        if let Response::Cluster(Ok(answer)) | Response::Remove(Ok(answer)) = &mut response
+            && principal != Principal::Node
+        {
+            self.admin.mark_down(&mut answer.value, context.deadline).await;
+        }
         visibility.reduce(&mut response);
         Ok(response)
     }

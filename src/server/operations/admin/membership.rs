@@ -1,10 +1,12 @@
 //! Admin operations on membership: join, promote, remove and leadership transfer.
 
+use std::time::Instant;
+
 use super::context::AdminContext;
 use super::report;
 use crate::core::consensus::MembershipError;
 use crate::types::{Code, NodeId, Rejection, advice};
-use crate::wire::admin::{ClusterInfo, Joined, Member, Members, Transferred};
+use crate::wire::admin::{ClusterInfo, Joined, Member, Members, Role, Transferred};
 
 impl AdminContext {
     /// The members as this node knows them.
@@ -13,6 +15,19 @@ impl AdminContext {
         let members = self.replica().members();
         Members {
             members: members.iter().map(|m| report::member_entry(m, leader.as_ref())).collect(),
+        }
+    }
+
+    /// Gives the role `down` to the followers that `status` shows so. A learner keeps its role, because
+    /// nothing else says that it does not vote.
+    pub(super) async fn mark_down(&self, list: &mut Members, deadline: Instant) {
+        // The caller must learn of a removal before its deadline.
+        let left = deadline.saturating_duration_since(Instant::now());
+        let nodes = tokio::time::timeout(left / 2, self.nodes()).await.unwrap_or_default();
+        for member in list.members.iter_mut().filter(|member| member.role == Role::Follower) {
+            if nodes.iter().any(|node| node.id == member.id && node.role == Role::Down) {
+                member.role = Role::Down;
+            }
         }
     }
 

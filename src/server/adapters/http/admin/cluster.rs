@@ -9,7 +9,6 @@ use super::{Reply, has_code, listing, not_found_if, ok, warned};
 use crate::adapters::http::extract::{Json, NoOptions, Path, Query};
 use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller, ReadingCaller};
-use crate::support::reports::members_now;
 use crate::types::{Code, NodeId, parse};
 use crate::wire::admin::{
     Answer, Audit, ClusterInfo, ClusterRelease, Members, NodeReport, StatusReport, TimeChange,
@@ -75,7 +74,7 @@ async fn audit(ReadingCaller(caller): ReadingCaller) -> Reply {
 #[utoipa::path(get, path = "/v1/members", tag = "cluster",
     responses((status = 200, description = "The members.", body = Answer<Members>)))]
 async fn list_members(caller: Caller) -> Reply {
-    ok(&members_now(&caller.admin()).await?)
+    ok(&caller.admin().cluster().await?)
 }
 
 /// Remove a member for good
