@@ -281,4 +281,10 @@ async fn a_file_that_exceeds_its_own_new_quota_needs_consent() {
     assert!(!run(&cluster, "export", 0).await.contains("shop"));
     run(&cluster, "apply all.toml --yes", 0).await;
     assert!(run(&cluster, "export", 0).await.contains("shop.b"));
+
+    let quota = "[quotas.more]\nchannels = ['shop.*']\nmax_proxies = 1\n";
+    run(&cluster, "proxy create shop.a p", 0).await;
+    write(&cluster, "all.toml", &format!("{quota}[channels.'shop.b'.proxies.p]\n"));
+    let refused = run(&cluster, "apply all.toml -o json", 3).await;
+    assert!(refused.contains("the file adds 1, which makes 2"), "{refused}");
 }

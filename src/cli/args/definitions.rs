@@ -49,7 +49,8 @@ pub struct Apply {
     /// its own [default: the directory of FILE].
     #[arg(long, value_name = "DIR")]
     pub base_dir: Option<PathBuf>,
-    /// Do not ask before something is lost or stopped, or tokens are revoked or reused.
+    /// Do not ask before something is lost or stopped, or tokens are revoked or reused. Also create a
+    /// quota that the file exceeds, with a warning.
     #[arg(short, long)]
     pub yes: bool,
     #[command(flatten)]

@@ -120,7 +120,7 @@ pub async fn apply(common: &Common, flags: &Apply) -> Result<Exit, Failure> {
     let dry_run = flags.dry_run || flags.check;
     let mut plan = plan::plan(&file, &cluster, pruned);
     check::plan(&file, &cluster, &plan, dry_run).map_err(located)?;
-    match check::new_quotas(&file, &plan) {
+    match check::new_quotas(&file, &cluster, &plan) {
         // A cluster can have more than a quota allows, and its export must be usable.
         Err(excess) if flags.yes => source.warn(&[excess]),
         checked => checked.map_err(located)?,

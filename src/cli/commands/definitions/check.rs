@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use aqueduct_pure::filter::check_unless_stored;
 
 use super::delta;
-use super::model::{Cluster, Definition, Key, Kind, Scope, Settings};
+use super::model::{Cluster, Definition, Definitions, Key, Kind, Scope, Settings, is_automatic};
 use super::parse::File;
 use super::plan::{Change, Plan};
 use super::source::Fault;
 use crate::types::{
-    Code, Direction, Name, QosKey, QuotaResource, Rejection, Right, UserRole, advice,
+    Code, Direction, Name, QosKey, QuotaResource, QuotaSpec, Rejection, Right, UserRole, advice,
 };
 
 pub fn scope(file: &File, scope: &Scope) -> Result<(), Fault> {
@@ -30,6 +30,7 @@ pub fn plan(file: &File, cluster: &Cluster, plan: &Plan, dry_run: bool) -> Resul
             .map_err(|refusal| file.refusal(&change.key, refusal))?;
     }
     references(file, plan)?;
+    attempts(file, cluster, plan)?;
     quotas(file, cluster, plan)
 }
 
@@ -204,6 +205,30 @@ fn references(file: &File, plan: &Plan) -> Result<(), Fault> {
     Ok(())
 }
 
+/// Refuses to swap a channel `NAME.attempts` for the job history of `NAME`, or the other way round. What is new
+/// comes first, and would find its name taken.
+fn attempts(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
+    let has_history = |channel: &Option<Definition>| {
+        let settings = channel.as_ref().and_then(Definition::settings);
+        settings.is_some_and(|settings| settings.qos.value(QosKey::JOB_HISTORY) == Some(1))
+    };
+    for change in plan.changes.iter().filter(|change| change.key.kind == Kind::Channel) {
+        let Change { key, old, new, .. } = change;
+        let own = Key::of_channel(&key.name.attempts());
+        if has_history(new) && cluster.definitions.contains_key(&own) {
+            let message = format!("its job_history needs the name of {own}");
+            let hint = "remove that channel in an earlier run";
+            return Err(file.refusal(key, refusal(&message, hint)));
+        }
+        if has_history(old) && plan.result.contains_key(&own) {
+            let message = format!("the job_history of {key} has its name");
+            let hint = "turn that job_history off in an earlier run";
+            return Err(file.refusal(&own, refusal(&message, hint)));
+        }
+    }
+    Ok(())
+}
+
 /// Counts what is created against the quotas that hold at that time.
 fn quotas(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
     for quota in &cluster.quotas {
@@ -212,8 +237,11 @@ fn quotas(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
         for &resource in QuotaResource::ALL {
             let Some(max) = spec.limit(resource) else { continue };
             // The reported use is that of the old patterns.
-            let is_known = spec.channels.includes(&quota.spec.channels);
-            let used = if is_known { quota.used.of(resource) } else { 0 };
+            let used = if spec.channels == quota.spec.channels {
+                quota.used.of(resource)
+            } else {
+                in_use(cluster, spec, resource)
+            };
             let room = usize::try_from(max.saturating_sub(used)).unwrap_or(usize::MAX);
             let mut added = plan
                 .changes
@@ -229,16 +257,22 @@ fn quotas(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Finds a new quota that the plan's other new definitions exceed. The cluster takes it, because it comes last.
-pub fn new_quotas(file: &File, plan: &Plan) -> Result<(), Fault> {
+/// Finds a new quota that has no room for the plan's other new definitions. The cluster takes it, because it
+/// comes last.
+pub fn new_quotas(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fault> {
     for quota in &plan.changes {
         let (None, Some(Definition::Quota(spec))) = (&quota.old, &quota.new) else { continue };
         for &resource in QuotaResource::ALL {
             let Some(max) = spec.limit(resource) else { continue };
             let is_added = |of: &&Change| adds(of, resource) && spec.covers(of.key.channel());
             let added = plan.changes.iter().filter(is_added).count();
-            if added as u64 > max {
-                let message = format!("it allows {max} {resource}, and the file adds {added}");
+            let unread =
+                in_use(cluster, spec, resource) - count(&cluster.definitions, spec, resource);
+            let total = unread + count(&plan.result, spec, resource);
+            if added > 0 && total > max {
+                let message = format!(
+                    "it allows {max} {resource}, and the file adds {added}, which makes {total}"
+                );
                 let hint =
                     "raise the limit; with --yes, all are created and no further ones can be";
                 return Err(file.refusal(&quota.key, refusal(&message, hint)));
@@ -246,6 +280,29 @@ pub fn new_quotas(file: &File, plan: &Plan) -> Result<(), Fault> {
         }
     }
     Ok(())
+}
+
+/// What the cluster has under a quota that it does not report.
+fn in_use(cluster: &Cluster, spec: &QuotaSpec, resource: QuotaResource) -> u64 {
+    let covered = cluster.channels.values().filter(|channel| spec.covers(&channel.name));
+    let listed = covered.map(|channel| match resource {
+        QuotaResource::Channels => u64::from(!is_automatic(&channel.name)),
+        QuotaResource::Proxies => channel.proxies,
+        _ => 0,
+    });
+    listed.sum::<u64>().max(count(&cluster.definitions, spec, resource))
+}
+
+/// How many of the definitions count against a limit of the quota.
+fn count(definitions: &Definitions, spec: &QuotaSpec, resource: QuotaResource) -> u64 {
+    let counted = definitions.iter().filter(|(key, definition)| match resource {
+        QuotaResource::Channels => key.kind == Kind::Channel && !key.is_built_in(),
+        QuotaResource::Proxies => key.kind == Kind::Proxy,
+        QuotaResource::Schedules => key.kind == Kind::Schedule,
+        QuotaResource::Webhooks => definition.webhook().is_some(),
+        _ => false,
+    });
+    counted.filter(|(key, _)| spec.covers(key.channel())).count() as u64
 }
 
 fn adds(change: &Change, resource: QuotaResource) -> bool {

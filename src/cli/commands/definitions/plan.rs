@@ -112,7 +112,24 @@ pub fn channels_to_read(file: &File, cluster: &Cluster, pruned: Option<&Scope>) 
             bridged.extend(spec.legs.iter().map(|leg| &leg.local));
         }
     }
-    let is_used = |key: &Key| file.definitions.contains_key(key) || bridged.contains(&key.name);
+    // The list of channels counts neither webhooks nor schedules for a quota with new patterns.
+    let mut counting = Vec::new();
+    for (key, definition) in &file.definitions {
+        if let Definition::Quota(spec) = definition
+            && (spec.max_webhooks.is_some() || spec.max_schedules.is_some())
+            && !cluster
+                .quotas
+                .iter()
+                .any(|old| old.name == key.name && old.spec.channels == spec.channels)
+        {
+            counting.push(spec);
+        }
+    }
+    let is_used = |key: &Key| {
+        file.definitions.contains_key(key)
+            || bridged.contains(&key.name)
+            || counting.iter().any(|spec| spec.covers(&key.name))
+    };
     let keys = cluster.channels.keys().map(Key::of_channel).filter(|key| !key.is_reserved());
     keys.filter(|key| is_used(key) || is_pruned(key, cluster, pruned)).map(|key| key.name).collect()
 }

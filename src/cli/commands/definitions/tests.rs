@@ -38,6 +38,7 @@ fn dry_run(cluster: &Cluster, text: &str, prune: bool) -> Result<String, Fault> 
     let file = parse::file(text)?;
     let plan = plan::plan(&file, cluster, prune.then_some(&Scope::All));
     check::plan(&file, cluster, &plan, false)?;
+    check::new_quotas(&file, cluster, &plan)?;
     trial::run(&file, cluster, &plan, Timestamp(1_800_000_000_000_000))?;
     Ok(diff::text(&Vec::from_iter(&plan.changes)))
 }
