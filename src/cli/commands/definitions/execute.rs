@@ -104,10 +104,15 @@ impl Run<'_> {
             loop {
                 let room = if self.may_go_on() { IN_FLIGHT - running.len() } else { 0 };
                 for Job { change, requests } in waiting.by_ref().take(room) {
-                    running.push(
-                        async move { (change, send(admin, &changes[change], requests).await) }
-                            .boxed_local(),
-                    );
+                    let is_last = self.progress[change].jobs_left == 1;
+                    let job = async move {
+                        let outcome = send(admin, &changes[change], requests).await;
+                        if is_last && outcome.is_ok() {
+                            warn_of_bridge(admin, &changes[change]).await;
+                        }
+                        (change, outcome)
+                    };
+                    running.push(job.boxed_local());
                 }
                 let Some((change, outcome)) = running.next().await else { break };
                 match outcome.map_err(Failure::from) {
@@ -149,7 +154,9 @@ impl Run<'_> {
                 job.change,
                 !answer.unchanged.iter().any(|step| causes.get(*step) == Some(&job.change)),
             );
-            warn_of_bridge(self.admin, &self.changes[job.change]).await;
+            if self.progress[job.change].jobs_left == 0 {
+                warn_of_bridge(self.admin, &self.changes[job.change]).await;
+            }
         }
     }
 }
@@ -175,7 +182,6 @@ async fn send(admin: &Admin, change: &Change, requests: Vec<Request>) -> Result<
             _ => {}
         }
     }
-    warn_of_bridge(admin, change).await;
     Ok(has_changed)
 }
 

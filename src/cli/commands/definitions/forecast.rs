@@ -68,13 +68,14 @@ async fn of_changes(
     let named = named_channels(changes);
     let is_needed = |request: &Request| match request {
         Request::CreateChannel { name, .. } => named.contains(name),
-        other => matches!(other, Request::SetQuota { .. }),
+        other => matches!(other, Request::SetQuota { .. } | Request::UpdateBridge { .. }),
     };
     let first = order.first.iter().flatten().map(|job| (job, true));
     let others = order.steps.iter().chain(&order.last).flatten().map(|job| (job, false));
+    let afterwards = order.afterwards.iter().map(|job| (job, true));
     let mut causes = Vec::new();
     let mut requests = Vec::new();
-    for (job, may_skip) in first.chain(others) {
+    for (job, may_skip) in first.chain(others).chain(afterwards) {
         for request in job.requests.iter().filter(|request| !may_skip || is_needed(request)) {
             causes.push(job.change);
             requests.push(request.clone());

@@ -22,16 +22,17 @@ pub struct Job {
 pub type Stage = Vec<Job>;
 
 pub struct Order {
-    /// Higher quotas, and new channels with their contents, which later requests can name.
+    /// The pauses of what exists, higher quotas, and new channels with their contents, which later requests
+    /// can name.
     pub first: Vec<Stage>,
     /// All that changes channels that exist, and the bridges among first proxies, in as few steps as fit.
     pub steps: Vec<Vec<Job>>,
-    /// Pauses or resumes what the steps have made or changed, which no step can do.
+    /// Pauses what the steps have made, and resumes what they have changed, which no step can do.
     pub pauses: Stage,
     /// Users, member clusters, other new and removed bridges, and the removals that wait for those.
     pub last: Vec<Stage>,
-    /// Pauses or resumes bridges, and turns on the `loss_protection` of new channels, which would refuse their
-    /// own limits and quotas.
+    /// Pauses or resumes bridges, gives what is new and paused its peer or webhook, and turns on the
+    /// `loss_protection` of new channels, which would refuse their own limits and quotas.
     pub afterwards: Stage,
 }
 
@@ -55,6 +56,9 @@ impl Order {
                 _ => {}
             }
         }
+        let paused = changes.iter().filter(|change| pauses::begins(change));
+        let paused = BTreeSet::from_iter(paused.map(|change| &change.key));
+        let mut beforehand = Vec::new();
         let mut first = Vec::new();
         let mut together = Vec::new();
         let mut last = Vec::new();
@@ -80,12 +84,25 @@ impl Order {
             if is_of_new {
                 requests.iter_mut().for_each(start_with_channel);
             }
-            let pause = pauses::requests(change);
+            let is_paused = paused.contains(&change.key)
+                || pauses::admin_of(change).is_some_and(|admin| paused.contains(&admin));
+            let creation = requests.first_mut().filter(|_| is_paused);
+            let deferred =
+                creation.and_then(|creation| requests::defer_delivery(change, secrets, creation));
+            let mut pause = pauses::requests(change);
+            let job = |requests: Vec<Request>| {
+                (!requests.is_empty()).then_some(Job { change: index, requests })
+            };
             if is_of_new && !firsts.is_bridged(change) {
-                requests.extend(pause);
-            } else if !pause.is_empty() {
-                let stage = if *kind == Kind::Bridge { &mut afterwards } else { &mut pauses };
-                stage.push(Job { change: index, requests: pause });
+                requests.extend(pause.into_iter().chain(deferred));
+            } else if !is_of_new && change.old.is_some() && pauses::begins(change) {
+                beforehand.extend(job(pause));
+            } else if *kind == Kind::Bridge {
+                pause.extend(deferred);
+                afterwards.extend(job(pause));
+            } else {
+                pauses.extend(job(pause));
+                afterwards.extend(job(Vec::from_iter(deferred)));
             }
             if !requests.is_empty() || !pauses::is_all(change) {
                 list.push(Job { change: index, requests });
@@ -97,6 +114,7 @@ impl Order {
         if !first.is_empty() || steps.len() > 1 {
             first.insert(0, raised_quotas(changes));
         }
+        first.insert(0, beforehand);
         Ok(Order { first, steps, pauses, last: by_stage(changes, last), afterwards })
     }
 }

@@ -1,8 +1,9 @@
 //! The keys `paused` and `suspended`. A cluster changes them by requests of their own, which no step can hold.
 
-use super::model::{Definition, Definitions, Kind};
+use super::model::{Definition, Definitions, Key, Kind};
 use super::plan::Change;
 use super::render::fields;
+use crate::types::Side;
 use crate::wire::admin::{AdminServiceRequest as Request, BridgeChange, ScheduleSpec};
 
 /// The times of a new schedule until it is paused, so that it cannot fire in between.
@@ -47,7 +48,18 @@ pub fn first_spec(change: &Change, spec: &ScheduleSpec) -> ScheduleSpec {
     first
 }
 
-/// The requests that pause or resume, which follow the other requests of the change.
+/// Whether the change pauses or suspends something.
+pub fn begins(change: &Change) -> bool {
+    new_state(change) == Some(true)
+}
+
+/// The admin of a proxy, unless that is the default one, which always exists.
+pub fn admin_of(change: &Change) -> Option<Key> {
+    let name = change.new.as_ref()?.settings()?.admin.as_ref()?;
+    Some(Key::inside(change.key.channel(), Kind::Admin(Side::Consumer), name))
+}
+
+/// The requests that pause or resume.
 pub fn requests(change: &Change) -> Vec<Request> {
     let Some(paused) = new_state(change) else { return Vec::new() };
     let channel = change.key.channel().clone();

@@ -4,11 +4,14 @@ use super::model::{Definition, Key, Kind, Member, Settings};
 use super::plan::Change;
 use super::secrets::Secrets;
 use super::{delta, pauses};
-use crate::types::{BridgeSpec, MemberCluster, Start, Validity};
+use crate::types::{BridgeSpec, BridgeUpdate, MemberCluster, Start, Validity};
 use crate::wire::admin::{
     AdminServiceRequest as Request, ClusterChange, LabelChanges, ProxySpec, WebhookChange,
     WebhookSpec,
 };
+
+/// The address of a new bridge until it is paused. Nothing can listen on port 0.
+const NO_PEER: &str = "127.0.0.1:0";
 
 /// The requests in their order, without those of [`pauses::requests`].
 pub fn of(change: &Change, secrets: &Secrets) -> Vec<Request> {
@@ -54,6 +57,27 @@ pub fn of(change: &Change, secrets: &Secrets) -> Vec<Request> {
         }
     };
     vec![request]
+}
+
+/// Takes the webhook out of the creation of a proxy, or the peer out of that of a bridge, so that it cannot
+/// deliver before it is paused. Returns the request that adds it afterwards.
+pub fn defer_delivery(
+    change: &Change,
+    secrets: &Secrets,
+    creation: &mut Request,
+) -> Option<Request> {
+    match creation {
+        Request::CreateWebhook { channel, wish, .. } => {
+            *creation = Request::CreateProxy { channel: channel.clone(), wish: wish.clone() };
+            webhook_update(change, secrets)
+        }
+        Request::DefineBridge { name, wish } => {
+            let mut update = BridgeUpdate::default();
+            update.servers = Some(std::mem::replace(&mut wish.servers, vec![NO_PEER.into()]));
+            Some(Request::UpdateBridge { name: name.clone(), update, accepted: None })
+        }
+        _ => None,
+    }
 }
 
 fn creation(key: &Key, new: &Settings, secrets: &Secrets) -> Request {

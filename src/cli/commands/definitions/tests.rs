@@ -13,7 +13,8 @@ use super::source::{Fault, Source};
 use super::{check, delta, diff, parse, plan, render, shape, trial};
 use crate::support::exit::Failure;
 use crate::types::limits::{self, ATOMIC_CHANGES_MAX};
-use crate::types::{Domain, Level, Name, Qos, QosKey, Timestamp, UserRole};
+use crate::types::{Domain, Level, Name, Qos, QosKey, Timestamp, UserRole, WebhookSecret};
+use crate::wire::admin::AdminServiceRequest as Request;
 
 const EVERYTHING: &str = include_str!("tests/everything.toml");
 
@@ -56,6 +57,40 @@ fn first_proxies_and_their_bridges_are_in_one_step_of_a_plan_that_needs_several(
     let is_first = |job: &&Job| matches!(changes[job.change].key.kind, Kind::Proxy | Kind::Bridge);
     let counts = order.steps.iter().map(|step| step.iter().filter(is_first).count());
     assert_eq!(Vec::from_iter(counts), [0, 11]);
+}
+
+#[test]
+fn what_a_file_pauses_gets_its_webhook_or_peer_only_after_the_pause() {
+    let hook = "webhook = { url = 'http://127.0.0.1:1/', secret_file = 's' }";
+    let proxy = |name: &str, more: &str| format!("[channels.{name}]\n{more}\n{hook}\n");
+    let cases = [
+        proxy("c.proxies.old", "suspended = true"),
+        proxy("c.proxies.new", "suspended = true"),
+        proxy("new.proxies.new", "suspended = true"),
+        proxy("c.proxies.new", "admin = 'a'") + "[channels.c.admins.a]\nsuspended = true",
+        "[bridges.hq]\nto = ['127.0.0.1:1']\nexport = ['c']\npaused = true".into(),
+    ];
+    let cluster = cluster("[channels.c.proxies.old]");
+    for text in cases {
+        let changes = plan::plan(&parse::file(&text).unwrap(), &cluster, None).changes;
+        let mut secrets = Secrets::default();
+        for change in &changes {
+            secrets.of_webhooks.insert(change.key.clone(), WebhookSecret::from_key([0; 32]));
+        }
+        let Order { first, steps, pauses, last, afterwards } =
+            Order::of(&changes, &FirstProxies::of(&changes, &cluster), &secrets).unwrap();
+        let jobs = [first, steps, vec![pauses], last, vec![afterwards]].concat().concat();
+        let effects = jobs.iter().flat_map(|job| &job.requests).filter_map(|it| match it {
+            Request::Suspend { .. } | Request::ChangeBridge { .. } => Some("pauses"),
+            Request::CreateWebhook { .. } | Request::SetWebhook { .. } => Some("delivers"),
+            Request::DefineBridge { wish, .. } if wish.servers[0].ends_with(":1") => {
+                Some("delivers")
+            }
+            Request::UpdateBridge { update, .. } if update.servers.is_some() => Some("delivers"),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(effects), ["pauses", "delivers"], "{text}");
+    }
 }
 
 #[test]
