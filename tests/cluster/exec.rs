@@ -56,9 +56,10 @@ async fn a_thawed_worker_starts_no_job_that_another_has_taken() {
     cluster.lines(&["pub", "default", "job", "--count", "2"]).await;
     let go_on = cluster.path("go-on");
     let script = format!("echo begun >&2; until [ -e '{}' ]; do sleep 0.05; done", go_on.display());
-    let words = ["sub", "default", "--name", "w", "--prefetch", "2", "--exec", &script];
-    let mut sub =
-        cluster.command(&words).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let words = ["sub", "default", "--name", "w", "--prefetch", "2", "--max", "2"];
+    let mut command = cluster.command(&words);
+    command.args(["--exec", &script]).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut sub = command.spawn().unwrap();
     let pid = Pid::from_raw(sub.id().unwrap() as i32).unwrap();
     let mut said = BufReader::new(sub.stderr.take().unwrap()).lines();
     let mut next_line = async || timeout(SOON, said.next_line()).await.unwrap().unwrap().unwrap();
@@ -74,6 +75,10 @@ async fn a_thawed_worker_starts_no_job_that_another_has_taken() {
             break;
         }
     }
+    // That job has not counted towards --max.
+    cluster.lines(&["pub", "default", "job"]).await;
+    while next_line().await != "begun" {}
+    timeout(SOON, sub.wait()).await.unwrap().unwrap();
 }
 
 #[tokio::test]

@@ -360,3 +360,31 @@ async fn a_job_that_ends_long_after_the_stop_is_settled_with_its_events() {
     soon(worker.until(async move { has_started.recv().await }).run(handler)).await.unwrap();
     assert_eq!(cluster.lines(&["proxy", "show", "default", "w"]).await[0]["acked"], 1);
 }
+
+#[tokio::test]
+async fn a_thawed_worker_starts_no_job_that_another_has_taken() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w", "--qos", "ack_wait=1s"]).await;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let handler = move |job: Job| {
+        let _ = started.send(job.delivery.seq);
+        async { Ok(()) }
+    };
+    let worker = connect(&cluster).await.worker(Name::default_channel(), jobs());
+    let worker = tokio::spawn(worker.run(handler));
+    // The next pull goes with this job's verdict.
+    cluster.lines(&["pub", "default", "first"]).await;
+    cluster.until("the first is done", |s| ledger(s)["acked"] == 1).await;
+    // Waiting in this thread freezes the worker, while the job is in its socket.
+    for line in ["pub default second", "sub default --name w --max 1 --idle-exit 60"] {
+        let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
+        assert!(command.as_std_mut().output().unwrap().status.success(), "{line}");
+    }
+    cluster.lines(&["pub", "default", "third"]).await;
+    let mut seq = Some(1);
+    while seq == Some(1) {
+        seq = soon(starts.recv()).await;
+    }
+    assert_eq!(seq, Some(3));
+    worker.abort();
+}

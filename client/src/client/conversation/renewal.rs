@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::types::Seq;
+use crate::types::{Seq, Timestamp};
 
 /// Leases are renewed this many times within their duration.
 const RENEWALS_PER_LEASE: u32 = 3;
@@ -22,6 +22,8 @@ pub struct Renewals {
     /// Deliveries that the application is working on, by guard number.
     guarded: BTreeMap<u64, Vec<Seq>>,
     last_guard: u64,
+    /// The most by which the cluster's clock was seen to be ahead of this machine's.
+    lead: Duration,
 }
 
 impl Renewals {
@@ -37,6 +39,16 @@ impl Renewals {
     /// Notes that later deliveries may have a lease of this length, whatever the server names.
     pub fn expect_lease(&mut self, lease: Duration) {
         self.shortest = Some(self.shortest.map_or(lease, |shortest| lease.min(shortest)));
+    }
+
+    /// Whether the lease of a delivery that the cluster has `sent` may have run out, or soon will. `wall` is
+    /// this machine's time since 1970. The time of arrival would not do, because a delivery can wait in the
+    /// socket of a frozen process.
+    pub fn may_have_ended(&mut self, sent: Timestamp, wall: Duration) -> bool {
+        let sent = Duration::from_micros(sent.0);
+        self.lead = self.lead.max(sent.saturating_sub(wall));
+        let age = (wall + self.lead).saturating_sub(sent);
+        self.interval.is_some_and(|interval| age >= interval * (RENEWALS_PER_LEASE - 1))
     }
 
     /// When the next renewal is due, if deliveries have leases.
@@ -72,5 +84,23 @@ impl Renewals {
 
     pub fn guarded(&self) -> impl Iterator<Item = Seq> + '_ {
         self.guarded.values().flatten().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_is_in_doubt_after_two_thirds_of_it_even_if_this_clock_is_behind() {
+        for behind in [0, 500] {
+            let mut renewals = Renewals::default();
+            renewals.set_lease(Duration::from_secs(30), Duration::ZERO);
+            let ended = [0, 19, 20].map(|age| {
+                let wall = Duration::from_secs(1000 + age - behind);
+                renewals.may_have_ended(Timestamp(1_000_000_000), wall)
+            });
+            assert_eq!(ended, [false, false, true]);
+        }
     }
 }

@@ -46,6 +46,10 @@ impl Attempts {
         span: Span,
     ) -> Option<Ended> {
         let (seq, attempt) = (delivery.seq, delivery.delivery);
+        if let Some(why) = settler.refused_start(&delivery).await {
+            tracing::info!(seq, ?why, "a job was not started");
+            return None;
+        }
         let token = settler.token(&delivery);
         let transaction = Arc::new(Mutex::new(Some(Transaction::new())));
         let signal = Signal::new();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -167,9 +167,22 @@ impl Settler {
         }
     }
 
-    /// For `sub --exec`: renews a lease now, and says why its job must not run.
+    /// For workers: says why a job must not start. It asks the cluster only if the lease may have run out, as
+    /// after a freeze of this process.
     #[doc(hidden)]
-    pub async fn refused_renewal(&self, token: Option<DeliveryToken>) -> Option<Interruption> {
+    pub async fn refused_start(&self, delivery: &Delivery) -> Option<Interruption> {
+        // A monotonic clock stands still while the machine is suspended.
+        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let is_in_doubt = {
+            let mut state = self.attachment.client_guard.shared.lock();
+            let consumer = state.conversation.consumer(self.attachment.key);
+            consumer.is_some_and(|consumer| consumer.may_have_lost(delivery, wall))
+        };
+        if is_in_doubt { self.refused_renewal(self.token(delivery)).await } else { None }
+    }
+
+    /// Renews a lease now, and says why its job must not run.
+    async fn refused_renewal(&self, token: Option<DeliveryToken>) -> Option<Interruption> {
         let client = Client { client_guard: self.attachment.client_guard.clone() };
         renew(&client, &[token?]).await.pop().map(|(_, why)| why)
     }

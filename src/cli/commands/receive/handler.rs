@@ -21,6 +21,8 @@ pub struct Handler {
     action: Action,
     /// Events that were taken from the client and not handled.
     pub unhandled: Vec<Seq>,
+    /// How many jobs of the last batch were no longer this worker's, so that no command ran for them.
+    pub skipped: u64,
 }
 
 enum Action {
@@ -79,7 +81,7 @@ impl Handler {
             Some(script) => Action::Exec(script.clone(), exec::job_timeout(handling)?),
             None => Action::Print { stdout: Stdout::open(plan.ack.is_none())?, form, ack, tokens },
         };
-        Ok(Handler { channel: channel.clone(), action, unhandled: Vec::new() })
+        Ok(Handler { channel: channel.clone(), action, unhandled: Vec::new(), skipped: 0 })
     }
 
     /// Installs the signal handlers, with time for a running command.
@@ -112,6 +114,7 @@ impl Handler {
         shutdown: &mut Shutdown,
     ) -> Result<(), Failure> {
         self.unhandled = batch.iter().map(|delivery| delivery.seq).collect();
+        self.skipped = 0;
         let _leases = settler.keep_leased(&self.unhandled);
         if let Action::Print { form: OutputFormat::CloudEvents { origin }, .. } = &mut self.action {
             origin.set_predecessors(&settler.predecessors());
@@ -134,20 +137,19 @@ impl Handler {
             }
             Action::Exec(script, job_timeout) => {
                 for delivery in batch {
-                    // The event may have waited in a buffer while this process was frozen.
-                    let token = settler.token(delivery);
                     let refused = tokio::select! { biased;
                         () = shutdown.requested() => break,
-                        refused = settler.refused_renewal(token) => refused,
+                        refused = settler.refused_start(delivery) => refused,
                     };
                     if refused.is_some() {
                         notes::say(format_args!(
                             "note: event {} was cancelled or lost its lease, so no command runs for it",
                             self.unhandled.remove(0)
                         ));
+                        self.skipped += 1;
                         continue;
                     }
-                    let proxy = token.map(|token| token.proxy);
+                    let proxy = settler.token(delivery).map(|token| token.proxy);
                     let reached = exec::interruption(settler, delivery, *job_timeout);
                     let outcome =
                         exec::run(script, &self.channel, delivery, reached, shutdown).await;

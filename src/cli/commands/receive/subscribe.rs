@@ -159,17 +159,27 @@ impl Run<'_> {
         };
         // Let the attach finish after a signal: events may have been sent, and must be released.
         let source = shutdown.allow(DETACH_TIMEOUT, attach).await.transpose()?;
-        if let Some(Source::Push(subscriber)) = &source {
-            // Events beyond --until are taken too, and do not count towards --max.
-            if flags.max.is_some() && flags.until.is_none() {
-                subscriber.stop_after(self.left);
-            }
-            if flags.handling.exec.is_some() {
-                // The next job is for a worker that is free.
-                subscriber.withhold_credit();
-            }
+        if let Some(source) = &source {
+            self.limit_credit(source);
+        }
+        if let Some(Source::Push(subscriber)) = &source
+            && flags.handling.exec.is_some()
+        {
+            // The next job is for a worker that is free.
+            subscriber.withhold_credit();
         }
         Ok(source)
+    }
+
+    /// Takes no more events away from other clients than `--max` still allows.
+    fn limit_credit(&self, source: &Source) {
+        // Events beyond --until are taken too, and do not count towards --max.
+        if let Source::Push(subscriber) = source
+            && self.flags.max.is_some()
+            && self.flags.until.is_none()
+        {
+            subscriber.stop_after(self.left);
+        }
     }
 
     /// Whether a command may kill this process while it holds other events.
@@ -258,6 +268,10 @@ impl Run<'_> {
             let mut handled = Ok(());
             if !batch.is_empty() {
                 handled = handler.handle(&batch, &settler, shutdown).await;
+                if handler.skipped > 0 {
+                    self.left += handler.skipped;
+                    self.limit_credit(source);
+                }
             }
             if handled.is_ok()
                 && self.left > 0

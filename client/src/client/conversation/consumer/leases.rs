@@ -36,6 +36,11 @@ impl Consumer {
         }
     }
 
+    /// Whether the lease of a delivery may have run out, at this machine's time since 1970.
+    pub(in crate::client) fn may_have_lost(&mut self, delivery: &Delivery, wall: Duration) -> bool {
+        self.renewals.may_have_ended(delivery.now, wall)
+    }
+
     /// Sets the id and the worker of the pulls that follow.
     pub(in crate::client) fn name_pulls(&mut self, id: Option<u64>, worker: Option<String>) {
         self.pull_id = id;
