@@ -1,8 +1,9 @@
-//! The soft state of one durable proxy, and its handling of acks, nacks and leases.
+//! The soft state of one durable proxy, and its handling of consumers and failed attempts.
+
+mod leases;
+mod settlements;
 
 use std::collections::{BTreeMap, BTreeSet};
-
-use aqueduct_types::unstable::shorten;
 
 use super::delays::Redelivery;
 use super::ends::Ends;
@@ -24,17 +25,12 @@ use crate::dispatch::settle::proposals::Proposals;
 use crate::dispatch::settle::subjects::Subjects;
 use crate::dispatch::settle::type_filter::TypeFilter;
 use crate::dispatch::slice::Slice;
-use crate::dispatch::{Action, ConsumerKey, Departure, Ending, ProxyView, StateView, UserKey};
+use crate::dispatch::{ConsumerKey, Departure, Ending, ProxyView, StateView, UserKey};
 use crate::fairness::{Precedence, RoundRobin};
 use crate::planted::{Bug, planted};
 use crate::types::{
-    ConsumerIdentity, Delay, Outcome, ProxyId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, limits,
+    ConsumerIdentity, Delay, ProxyId, Seq, SeqRange, SeqRanges, Tenure, Timestamp, limits,
 };
-
-/// Leases are scanned at most this many times per lease duration.
-const LEASE_GRAINS: u64 = 64;
-/// Bounds on the interval between those scans, in milliseconds.
-const LEASE_GRAIN_MS: (u64, u64) = (1, 1000);
 
 /// The soft state of a durable proxy.
 ///
@@ -308,111 +304,6 @@ impl Queue {
         self.left_pruned = self.left.len();
     }
 
-    /// Acknowledges events, even undelivered ones: an earlier leader may have delivered them.
-    pub fn ack(&mut self, events: &SeqRanges) {
-        events.iter().for_each(|range| self.end_attempts(range, || Ending::Acked, true));
-        self.unproposed.ack(events);
-        self.start_settling(events);
-    }
-
-    /// Like [`Queue::ack`], for an acknowledgement that is committed already.
-    pub fn transacted(&mut self, events: &SeqRanges) {
-        self.hear_from(None);
-        events.iter().for_each(|range| self.end_attempts(range, || Ending::Acked, true));
-        self.start_settling(events);
-        self.settled(events);
-    }
-
-    /// Dead-letters events for a consumer. Attempts are recorded first, so that the dead letters
-    /// report them.
-    pub fn terminate(&mut self, view: &impl StateView, range: SeqRange, reason: &str) {
-        let unrecorded = |slot: &WindowEntry| {
-            (slot.seq, slot.attempts.missing_at_end(slot.state.is_in_flight()))
-        };
-        let mut attempts: Vec<(Seq, u32)> = self.window.range(range).map(unrecorded).collect();
-        // An earlier leader delivered these. Attempts on record may include the last one already.
-        let inherited = (range.first..=range.last).filter(|seq| {
-            let is_known = self.window.holds(*seq) || self.settling.contains(*seq);
-            !is_known
-                && view.is_pending(self.id, *seq)
-                && view.attempts(self.id, *seq) == 0
-                && view
-                    .slot(self.definition.channel, *seq)
-                    .is_some_and(|s| s.key.index < self.tenure.0)
-        });
-        let failed = |seq| view.delay(self.id, seq).map_or(0, |delay| delay.failed);
-        attempts.extend(inherited.map(|seq| (seq, failed(seq).saturating_add(1))));
-        attempts.into_iter().for_each(|(seq, count)| self.record_attempts(seq, count));
-        self.dead_letter(range, reason);
-    }
-
-    /// Puts attempts on record for the dead letter that an event is about to become.
-    pub fn record_attempts(&mut self, seq: Seq, count: u32) {
-        (0..count.min(limits::ATTEMPTS_TOLD_MAX)).for_each(|_| self.unproposed.count(seq));
-    }
-
-    /// Queues a dead-letter settlement.
-    pub fn dead_letter(&mut self, range: SeqRange, reason: &str) {
-        // The state machine would cut it without a mark.
-        let reason = shorten(reason, limits::DEAD_LETTER_REASON_BYTES_MAX);
-        self.unproposed.dead_letter(range, &reason);
-        self.start_settling(&SeqRanges::from_iter([range]));
-    }
-
-    /// Queues a policy settlement under the current definition.
-    pub fn settle_by_policy(&mut self, range: SeqRange, outcome: Outcome) {
-        let had = &mut self.had;
-        self.window.range(range).for_each(|slot| had.insert(slot.seq));
-        self.unproposed.add_policy(range, outcome, self.definition.revision);
-        self.start_settling(&SeqRanges::from_iter([range]));
-    }
-
-    fn start_settling(&mut self, events: &SeqRanges) {
-        let ranges = self.settling.range_count() + events.range_count();
-        if ranges <= limits::UNCONFIRMED_RANGES_MAX {
-            self.forget(events.iter(), |_| {});
-            return self.remember_settling(events);
-        }
-        let mut known = Vec::new();
-        self.forget(events.iter(), |seq| known.push(seq));
-        if known.len() as u64 == events.count() {
-            return self.remember_settling(events);
-        }
-        // Acks of events we did not deliver are only remembered within bounds: forgetting one
-        // costs a duplicate at worst.
-        known.sort_unstable();
-        for range in events.iter() {
-            let first = known.partition_point(|seq| *seq < range.first);
-            let is_known = known.get(first).is_some_and(|seq| *seq <= range.last);
-            if is_known || self.settling.range_count() < limits::UNCONFIRMED_RANGES_MAX {
-                self.remember_settling(&SeqRanges::from_iter([range]));
-            }
-        }
-    }
-
-    fn remember_settling(&mut self, events: &SeqRanges) {
-        self.passed.remove_all(events);
-        if self.key_order.waiting() > 0 {
-            events.iter().for_each(|range| self.key_order.forget(range));
-        }
-        self.settling.insert_all(events);
-    }
-
-    /// Forgets events that the replicated state shows as settled.
-    pub fn settled(&mut self, events: &SeqRanges) {
-        let before = self.settling.count();
-        self.settling.remove_all(events);
-        // Events in `settling` have already left the window.
-        if before - self.settling.count() < events.count() {
-            self.forget(events.iter(), |_| {});
-        }
-        self.passed.remove_all(events);
-        events.iter().for_each(|range| self.release_keys(range));
-        self.exhausted.remove_all(events);
-        self.had.remove_all(events);
-        self.ends.settled(events);
-    }
-
     /// Forgets the delivered events that were settled without this proxy's doing.
     pub fn forget_purged(&mut self, view: &impl StateView) {
         let mut seqs: Vec<Seq> = self.window.iter().map(|slot| slot.seq).collect();
@@ -545,59 +436,6 @@ impl Queue {
     pub fn in_flight(&self) -> u64 {
         let returned = self.ready.len() + self.retries.ready.len() + self.delayed.len();
         self.window.len().saturating_sub(returned + self.key_order.parked.len()) as u64
-    }
-
-    /// Restarts the leases of these events, each with its own length.
-    pub fn touch(&mut self, range: SeqRange, from: Option<ConsumerKey>, now: Timestamp) {
-        self.hear_from(from);
-        let is_pulled = |key| self.records.protected.get(&key).is_some_and(|by| by.pulls);
-        let pulls = from.is_none_or(is_pulled);
-        let usual = self.lease_from(now);
-        let theirs: Vec<Seq> = self.window.range(range).map(|slot| slot.seq).collect();
-        for seq in theirs {
-            let Some(slot) = self.window.get_mut(seq) else { continue };
-            if let State::InFlight { consumer, due, .. } = &mut slot.state
-                && from.is_none_or(|c| c == *consumer)
-            {
-                *due = slot.length_ms.map_or(usual, |ms| now.plus_millis(ms.into()));
-                if slot.has_record && (pulls || slot.length_ms.is_some()) {
-                    self.record(seq);
-                }
-            }
-        }
-    }
-
-    /// Lets a lease end in `length_ms`, and records that. Without a length it lasts the proxy's
-    /// `ack_wait`, or as long as before if a longer time was chosen.
-    pub fn touch_by_token(&mut self, seq: Seq, length_ms: Option<u32>, now: Timestamp) {
-        self.hear_from(None);
-        let end = self.lease_of(length_ms, now);
-        let Some(slot) = self.window.get_mut(seq) else { return };
-        let State::InFlight { consumer, due, .. } = &mut slot.state else { return };
-        if length_ms.is_some() || slot.length_ms.is_none() || *due < end {
-            (*due, slot.length_ms) = (end, length_ms);
-        }
-        if self.records.protected.contains_key(consumer) {
-            self.record(seq);
-        }
-    }
-
-    /// The end of a lease of the proxy's `ack_wait` that is granted now.
-    pub fn lease_from(&mut self, now: Timestamp) -> Timestamp {
-        self.lease_of(None, now)
-    }
-
-    /// The end of a lease that is granted now, of this length or else of the proxy's `ack_wait`.
-    pub fn lease_of(&mut self, length_ms: Option<u32>, now: Timestamp) -> Timestamp {
-        let length_ms = length_ms.map_or(self.definition.service.ack_wait_ms, u64::from);
-        self.lease_until(now.plus_millis(length_ms))
-    }
-
-    /// Schedules the lease scan for a lease that ends at `due`, and returns that time.
-    pub fn lease_until(&mut self, due: Timestamp) -> Timestamp {
-        self.holder_state.note_lease(due);
-        self.lease_check = Some(self.lease_check.map_or(due, |check| check.min(due)));
-        due
     }
 
     /// Counts a failed attempt: the event is redelivered, or dead-lettered after its last attempt.
@@ -769,66 +607,5 @@ impl Queue {
         if self.awaits_claim() {
             self.prune_left();
         }
-    }
-
-    /// Scans all leases. This is rare enough (see `LEASE_GRAINS`) to be cheaper than keeping them
-    /// sorted at every delivery and touch.
-    fn expire_leases(&mut self, view: &impl StateView, now: Timestamp) {
-        let mut expired = Vec::new();
-        let mut earliest: Option<Timestamp> = None;
-        for slot in self.window.iter() {
-            match slot.state {
-                State::InFlight { consumer, due, .. } if due <= now => {
-                    let failure = match slot.length_ms {
-                        Some(0) => Failure::Unexplained,
-                        _ if self.records.awaited.contains(&consumer) => Failure::ConnectionLost,
-                        _ => Failure::LeaseExpired,
-                    };
-                    expired.push((slot.seq, consumer, due, failure));
-                }
-                State::InFlight { due, .. } => {
-                    earliest = Some(earliest.map_or(due, |e| e.min(due)));
-                }
-                _ => {}
-            }
-        }
-        let (least, most) = LEASE_GRAIN_MS;
-        let grain = (self.definition.service.ack_wait_ms / LEASE_GRAINS).clamp(least, most);
-        self.lease_check = earliest.map(|due| due.max(now.plus_millis(grain)));
-        if planted(Bug::LeasesNeverEnd) {
-            return;
-        }
-        let awaits_demand = !expired.is_empty() && view.dead_letters_on_demand(self.id);
-        for (seq, consumer, due, failure) in expired {
-            if self.blames_holder(consumer, due) {
-                self.requeue(seq, None);
-            } else if awaits_demand && self.window.get(seq).is_some_and(|slot| slot.is_lenient) {
-                self.count_failure(seq, self.after_lease(seq, now), failure);
-            } else {
-                self.fail(seq, self.after_lease(seq, now), failure);
-            }
-        }
-    }
-
-    /// Hands the settlements and attempts collected so far to the driver, unless they are to wait.
-    pub fn flush(&mut self, now: Timestamp, out: &mut Vec<Action>) {
-        out.extend(self.holder_state.take_final_proposals());
-        if self.proposals.pause.lasts(now) || self.records.holds_settlements() {
-            return;
-        }
-        let is_batching =
-            self.unproposed.only_filters() && !self.type_filter.is_due(&self.unproposed);
-        if is_batching || self.subjects.ack_check.is_some() {
-            self.proposals.make_attempts(&mut self.unproposed, self.id, out);
-        } else {
-            self.flush_all(out);
-        }
-    }
-
-    /// Hands them to the driver without waiting.
-    pub fn flush_all(&mut self, out: &mut Vec<Action>) {
-        out.extend(self.holder_state.take_final_proposals());
-        let said = (self.definition.revision, self.definition.fencing);
-        self.proposals.make(&mut self.unproposed, self.id, said, out);
     }
 }
