@@ -228,9 +228,11 @@ impl Run {
 
 #[test]
 fn the_longest_poll_does_not_grow_with_the_backlog() {
+    // The smaller backlog must fill a slice even after a purge and a selection of types have each halved it.
+    let slice = Slice { steps: SIZE as usize / 4 / Slice { steps: 1 }.search_steps() };
     let mut failures = Vec::new();
-    for (seed, mix) in (0..SEEDS).map(|seed| (seed, Mix::new(seed))) {
-        let (small, large) = (mix.run(SIZE, SMALL).1, mix.run(10 * SIZE, SMALL).1);
+    for (seed, mix) in (0..SEEDS).chain([130]).map(|seed| (seed, Mix::new(seed))) {
+        let (small, large) = (mix.run(SIZE, slice).1, mix.run(10 * SIZE, slice).1);
         // Several kinds of work may meet in one poll. A step for every second event is more than this.
         let most = small.iter().max().unwrap() + SIZE as usize;
         if large.iter().any(|steps| *steps > most) {
