@@ -105,6 +105,7 @@ where
     };
     let mut write = pin!(writer.run());
     let mut is_client_gone = hello.service != Service::RelayData;
+    let mut has_writer_ended = false;
     let end = match cluster.tenure() {
         Some(tenure) => {
             let mut session =
@@ -113,7 +114,10 @@ where
             let mut read_loop =
                 ReadLoop::new(session, reader, outbox.clone(), cluster, delivery, env.clone());
             let end = tokio::select! { biased;
-                end = &mut write => end,
+                end = &mut write => {
+                    has_writer_ended = true;
+                    end
+                }
                 end = read_loop.run(tenure, shutdown) => end,
             };
             is_client_gone |= read_loop.has_hung_up();
@@ -121,7 +125,9 @@ where
         }
         None => End::Closed(cluster.not_serving()),
     };
-    if let End::Closed(reason) = &end {
+    if let End::Closed(reason) = &end
+        && !has_writer_ended
+    {
         outbox.send(goodbye(reason.clone()));
         outbox.finish();
         let patience = env.sleep(Duration::from_millis(limits::SESSION_FAREWELL_MS));
@@ -160,8 +166,10 @@ async fn leave(connection: Connection, end: &End, outlives_relay: bool) {
         connection.await_claims().await;
     }
     let departure = match end {
-        // The server is stopping, so the open deliveries do not count as failed attempts.
-        End::Closed(reason) if reason.code == Code::ShuttingDown => Departure::Returned,
+        // The server is the cause, so the open deliveries do not count as failed attempts.
+        End::Closed(reason) if matches!(reason.code, Code::ShuttingDown | Code::Overloaded) => {
+            Departure::Returned
+        }
         _ => Departure::Lost,
     };
     connection.leave(departure).await;
@@ -173,7 +181,10 @@ fn may_return(end: &End, outlives_relay: bool) -> bool {
         // An operator closes a connection to free its events.
         End::Closed(reason) if reason.cause() == Some(&Cause::ClosedByOperator) => false,
         // A client whose token has ended returns with its next one.
-        End::Closed(reason) => ends_session(reason.code) || reason.code == Code::Unauthorized,
+        End::Closed(reason) => {
+            ends_session(reason.code)
+                || matches!(reason.code, Code::Unauthorized | Code::Overloaded)
+        }
         End::PeerGone => outlives_relay,
         End::Broken(_) | End::Stalled => false,
     }
@@ -185,8 +196,9 @@ mod tests {
     use crate::core::access::unknown_user;
 
     #[test]
-    fn leases_wait_for_a_client_whose_token_has_ended() {
+    fn leases_wait_for_a_client_whose_token_has_ended_or_whose_node_is_overloaded() {
         assert!(may_return(&End::Closed(unknown_user()), false));
+        assert!(may_return(&End::Closed(Rejection::new(Code::Overloaded, "no memory")), false));
         assert!(!may_return(&End::Closed(Cause::ClosedByOperator.rejection()), true));
         assert!(!may_return(&End::Closed(Rejection::new(Code::NotAllowed, "no right")), true));
     }

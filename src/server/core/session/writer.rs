@@ -12,6 +12,7 @@ use tokio::io::AsyncWrite;
 use super::authz::Caller;
 use super::machine_view::MachineView;
 use super::moves::{AttachedProxies, moved_error};
+use super::protocol::goodbye;
 use super::serve::End;
 use crate::core::delivery::{
     Cluster, ConsumerId, Handle, Heads, Outbox, Outgoing, Request, SessionId,
@@ -169,7 +170,8 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         Ok(())
     }
 
-    /// Waits for the memory to load and write these events, unless they fit into one ordinary frame.
+    /// Waits for the memory to load and write these events, unless they fit into one ordinary frame. All other
+    /// answers are behind them, so the session ends if that takes too long. Leaving them out would break their order.
     async fn room_for(&mut self, events: &[dispatch::Delivery]) -> Result<Option<Taken>, End> {
         let (all, frame) =
             events.iter().fold((0, limits::FRAME_BYTES_TARGET), |(all, frame), event| {
@@ -180,13 +182,23 @@ impl<W: AsyncWrite + Unpin, C: Cluster, E: Runtime> Writer<W, C, E> {
         };
         let (mut taken, env) = (room.enter(), self.env.clone());
         let waiting = async move {
-            while taken.fit_answer(all.min((FRAMES_LOADING + 1) * frame)).is_err() {
-                env.sleep(ROOM_PAUSE).await;
+            let end = env.monotonic() + Duration::from_millis(limits::SESSION_STALL_MS);
+            loop {
+                match taken.fit_answer(all.min((FRAMES_LOADING + 1) * frame)) {
+                    Ok(()) => return Ok(taken),
+                    Err(why) if env.monotonic() >= end => return Err(why),
+                    Err(_) => env.sleep(ROOM_PAUSE).await,
+                }
             }
-            taken
         };
         let mut waiting = pin!(waiting.into_stream());
-        self.next_loaded(&mut waiting).await
+        let reason = match self.next_loaded(&mut waiting).await?.transpose() {
+            Ok(taken) => return Ok(taken),
+            Err(why) => Rejection::from(why),
+        };
+        self.feed(&goodbye(reason.clone())).await?;
+        self.flush().await?;
+        Err(End::Closed(reason))
     }
 
     /// Writes a plain subscriber's events and gaps in their order. Returns false if it was interrupted.

@@ -67,6 +67,13 @@ impl Node {
         (near, server)
     }
 
+    /// A client of such a session.
+    pub fn client_within(&self, room: &Room) -> Client {
+        let (near, server) = self.stream_within(room);
+        let (reader, writer) = split(near, limits::FRAME_BYTES_MAX);
+        Client { reader, writer, server, backlog: None }
+    }
+
     fn options(&self) -> Options<FakeCluster, TestTime> {
         Options {
             cluster: self.cluster.clone(),
@@ -85,6 +92,17 @@ impl Node {
     pub async fn pass_time_until_heard(&self, client: &mut Client, millis: u64) -> ServerMessage {
         self.time.advance(millis);
         client.hear().await
+    }
+
+    /// Moves time in small steps until the client hears something.
+    pub async fn hear_while_time_passes(&self, client: &mut Client) -> ServerMessage {
+        let mut heard = std::pin::pin!(client.hear());
+        loop {
+            tokio::select! { biased;
+                message = &mut heard => return message,
+                () = tokio::task::yield_now() => self.time.advance(10),
+            }
+        }
     }
 }
 

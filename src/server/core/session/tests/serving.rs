@@ -437,3 +437,36 @@ async fn a_client_that_stops_inside_a_large_frame_loses_its_connection_and_its_r
     assert!(matches!(server.await.unwrap(), End::Stalled));
     assert_eq!(room.enter().resize(1 << 20), Ok(()));
 }
+
+#[tokio::test]
+async fn a_large_delivery_waits_for_memory_and_ends_its_session_if_that_takes_too_long() {
+    let (node, room) = (Node::new(), Room::new(1 << 20));
+    let (mut supplier, mut consumer) = (node.client(), node.client_within(&room));
+    consumer.attach(Qos::default(), push(2)).await;
+    let (lane, body) = (supplier.open_lane().await, "x".repeat(300 << 10));
+    let mut others = room.enter();
+    others.force(1 << 20);
+    supplier.publish(lane, 1, &[body.as_str()]).await;
+    let mut heard = node.hear_while_time_passes(&mut consumer).await;
+    assert!(matches!(heard, ServerMessage::Pong(_)), "it does not wait");
+    others.force(0);
+    while matches!(heard, ServerMessage::Pong(_)) {
+        heard = node.hear_while_time_passes(&mut consumer).await;
+    }
+    assert!(matches!(heard, ServerMessage::Deliver(_)), "{heard:?}");
+
+    others.force(1 << 20);
+    supplier.publish(lane, 2, &[body.as_str()]).await;
+    let mut waited_ms = 0;
+    let reason = loop {
+        assert!(waited_ms < 2 * limits::SESSION_STALL_MS, "the session goes on");
+        match node.hear_while_time_passes(&mut consumer).await {
+            ServerMessage::Pong(_) => waited_ms += limits::SIGN_OF_LIFE_MS,
+            ServerMessage::Goodbye(goodbye) => break goodbye.reason,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert!(waited_ms > limits::SESSION_STALL_MS / 2, "it ends after {waited_ms} ms");
+    assert_eq!(reason.code, Code::Overloaded);
+    assert!(matches!(consumer.ended_by_server().await, End::Closed(_)));
+}
