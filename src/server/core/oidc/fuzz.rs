@@ -46,7 +46,8 @@ pub fn check_oidc(input: &[u8]) {
             let key = keys.and_then(|keys| keys.find(&jwt.header));
             let forged =
                 key.map(|key| jwt.check_signed(&key, issuer).expect_err("nobody signed it"));
-            forged.into_iter().chain(jwt.holder(issuer).err()).collect()
+            let expired = jwt.check_unexpired(issuer).err();
+            forged.into_iter().chain(expired).chain(jwt.holder(issuer).err()).collect()
         }
     };
     for refusal in refusals {

@@ -159,6 +159,7 @@ impl Issuers {
     }
 
     async fn verify_at(&self, issuer: Arc<Issuer>, jwt: &Jwt<'_>) -> Result<Verified, Rejection> {
+        jwt.check_unexpired(&issuer.settings)?;
         let key = issuer.key(&jwt.header).await?;
         jwt.check_signed(&key, &issuer.settings)?;
         let (user, identity) = jwt.holder(&issuer.settings)?;
@@ -172,7 +173,7 @@ impl Issuers {
     /// Fails once the token has expired, its issuer's settings have changed, or its key is withdrawn.
     /// It checks no signature, so it is cheap.
     pub fn check_trust(&self, verified: &Verified) -> Result<(), Rejection> {
-        token::check_expiry(verified.expires)?;
+        token::check_expiry(verified.expires, &verified.identity.name)?;
         let issuer = &verified.issuer;
         if !self.is_in_force(issuer) {
             let message =

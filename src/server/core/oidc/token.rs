@@ -21,7 +21,7 @@ const ALGORITHMS: &str = "have the issuer sign with RS256 or ES256";
 /// The claims of a JWT.
 pub(super) type Claims = Map<String, Value>;
 
-/// A JWT that is well-formed and has not expired. What it says counts only after
+/// A JWT that is well-formed. What it says counts only after [`Jwt::check_unexpired`] and
 /// [`Jwt::check_signed`].
 pub(super) struct Jwt<'a> {
     text: &'a str,
@@ -53,9 +53,18 @@ impl<'a> Jwt<'a> {
         }
         let exp = claims.get("exp").and_then(Value::as_f64);
         let exp = exp.and_then(|exp| Duration::try_from_secs_f64(exp).ok());
-        let jwt = Jwt { text, header, claims, exp: exp.ok_or_else(|| lacks("exp"))? };
-        check_expiry(jwt.expires())?;
-        Ok(jwt)
+        Ok(Jwt { text, header, claims, exp: exp.ok_or_else(|| lacks("exp"))? })
+    }
+
+    /// Fails if it has expired. That needs no key either.
+    pub fn check_unexpired(&self, issuer: &IssuerSettings) -> Result<(), Rejection> {
+        check_expiry(self.expires(), self.name(issuer)?)
+    }
+
+    /// The name of the person or service.
+    fn name(&self, issuer: &IssuerSettings) -> Result<&str, Rejection> {
+        let name = issuer.name_claim.as_deref().and_then(|claim| self.text_of(claim).ok());
+        name.map_or_else(|| self.text_of("sub"), Ok)
     }
 
     /// When it stops being accepted.
@@ -140,7 +149,6 @@ impl<'a> Jwt<'a> {
             let message = format!("the JWT's `sub` is longer than {IDENTITY_TEXT_BYTES_MAX} bytes");
             return Err(unauthorized(message, "have the issuer use a shorter one"));
         }
-        let name = issuer.name_claim.as_deref().and_then(|claim| self.text_of(claim).ok());
         let Some(user) = rules::user_of(&issuer.rules, &self.claims) else {
             let (issuer, sub) = (&issuer.name, quoted(sub));
             return Err(unauthorized(
@@ -148,15 +156,16 @@ impl<'a> Jwt<'a> {
                 "add a rule to the nodes' oidc_file; `email` matches only with `email_verified`",
             ));
         };
-        Ok((user.clone(), Identity::new(issuer.name.as_str(), sub, name.unwrap_or(sub))))
+        Ok((user.clone(), Identity::new(issuer.name.as_str(), sub, self.name(issuer)?)))
     }
 }
 
-/// Fails from the time `expires` on, which includes the leeway.
-pub(super) fn check_expiry(expires: Duration) -> Result<(), Rejection> {
+/// Fails from the time `expires` on, which includes the leeway. `name` says whose JWT it is.
+pub(super) fn check_expiry(expires: Duration, name: &str) -> Result<(), Rejection> {
     let Some(late) = now().checked_sub(expires) else { return Ok(()) };
     let ago = in_words(late.saturating_add(LEEWAY));
-    Err(unauthorized(format!("the JWT expired {ago} ago"), "get a new token from its issuer"))
+    let message = format!("the JWT of {} expired {ago} ago", quoted(name));
+    Err(unauthorized(message, "get a new token from its issuer"))
 }
 
 fn in_words(duration: Duration) -> String {

@@ -50,7 +50,10 @@ async fn a_valid_token_gives_its_user_identity_and_end() {
     assert_eq!(node.verify(&valid_token(&mock)).await.unwrap().identity.name, "ada");
 
     let expired = Verified { expires: now(), ..verified };
-    assert_refused(node.issuers.check_trust(&expired), Code::Unauthorized, "expired");
+    let cause = "the JWT of 'ada@example.com' expired";
+    assert_refused(node.issuers.check_trust(&expired), Code::Unauthorized, cause);
+    let old = claims(&mock, json!({"email": "ada@example.com", "exp": 1}));
+    assert_refused(node.verify(&mock.signer.sign(&old)).await, Code::Unauthorized, cause);
     assert_refused(Issuers::none().verify(&valid_token(&mock)).await, Code::Unauthorized, "trust");
 }
 
@@ -111,7 +114,7 @@ async fn a_bad_token_is_refused_with_its_cause_and_causes_no_fetch() {
         (with(json!({"exp": "tomorrow"})), "claim `exp`"),
         (with(json!({"exp": -1})), "claim `exp`"),
         (with(json!({"exp": 1e300})), "claim `exp`"),
-        (with(json!({"exp": now - 61})), "expired 1m"),
+        (with(json!({"exp": now - 61})), "of 'ada' expired 1m"),
         (with(json!({"exp": now + 25 * HOUR.as_secs()})), "`max_lifetime`"),
         (with(json!({"exp": i64::MAX})), "`max_lifetime`"),
         (with(json!({"nbf": now + 600})), "not valid yet"),
