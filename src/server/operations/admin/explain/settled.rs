@@ -184,6 +184,9 @@ impl Case<'_> {
             return self.say(EventState::Skipped, "cancelled", reason.into());
         }
         let by = match self.channel.slot {
+            Some(slot) if slot.is_erased() => {
+                "It was erased, which skips it at every proxy that has not settled it."
+            }
             _ if self.channel.is_superseded => {
                 "A newer event of its subject superseded it, it was cancelled, or a purge or a seek \
                  passed over it."
@@ -199,7 +202,7 @@ impl Case<'_> {
                 "It was cancelled, a purge or a seek passed over it, or a move task took it."
             }
             None => {
-                "A purge or a seek passed over it, it was cancelled, replaced or moved, it was a replay for \
+                "A purge or a seek passed over it, it was cancelled, replaced, moved or erased, it was a replay for \
                  another proxy, or it was gone before the proxy could get it."
             }
         };
@@ -224,8 +227,9 @@ impl Case<'_> {
     /// A sentence on how to get the event after all, if a seek can do that.
     fn how_to_seek(&self, seq: Seq) -> String {
         let (channel, proxy) = (&self.channel.name, &self.proxy.name);
-        let is_gone =
-            self.channel.slot.is_none() || self.channel.is_cancelled || self.channel.is_superseded;
+        let is_gone = self.channel.slot.is_none_or(|slot| slot.is_erased())
+            || self.channel.is_cancelled
+            || self.channel.is_superseded;
         if is_gone || self.channel.best_effort || is_of_bridge(proxy) {
             return String::new();
         }

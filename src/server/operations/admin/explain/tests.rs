@@ -339,13 +339,26 @@ fn rare_outcomes_give_their_cause_where_it_is_known() {
     check_all(
         known(Outcome::Skipped),
         Some(SEQ),
-        &[(|_| (), "skipped/skipped: It was cancelled, a purge or a seek")],
+        &[
+            (|_| (), "skipped/skipped: It was cancelled, a purge or a seek"),
+            (|f| f.channel.slot.as_mut().unwrap().size = 0, "skipped/skipped: It was erased"),
+            (|f| f.channel.slot = None, "skipped/skipped: moved or erased"),
+        ],
     );
     check_all(
         known(Outcome::Discarded),
         Some(SEQ),
         &[(|_| (), "discarded/discarded: discard_policy")],
     );
+}
+
+#[test]
+fn no_seek_is_advised_for_an_erased_event() {
+    let mut facts = Facts::new(Standing::NotOffered);
+    facts.proxy.start_seq = 9;
+    assert!(facts.explain(Some(SEQ)).reason.contains("To deliver it"));
+    facts.channel.slot.as_mut().unwrap().size = 0;
+    assert!(!facts.explain(Some(SEQ)).reason.contains("To deliver it"));
 }
 
 #[test]
