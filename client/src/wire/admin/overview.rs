@@ -267,6 +267,10 @@ pub struct ChannelSummary {
     /// The workers that have one of its jobs or ask for one, summed over its proxies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workers: Option<u64>,
+    /// Whether the caller has only the right `read`. The fields about proxies, backlog, limits and dead letters
+    /// are then zero or false, whatever their true values are, and add nothing to the totals.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub proxies_hidden: bool,
     #[serde(flatten)]
     pub counts: ChannelCounts,
 }
@@ -285,6 +289,7 @@ impl ChannelSummary {
             last_seq: 0,
             condition: None,
             workers: None,
+            proxies_hidden: false,
             counts,
         }
     }

@@ -215,6 +215,8 @@ fn summary_for_reader(channel: &Channel) -> ChannelSummary {
     counts.retained = channel.retained().events;
     counts.retained_bytes = channel.retained().bytes;
     let mut summary = ChannelSummary::new(channel.name().clone(), counts);
+    summary.best_effort = channel.admission().best_effort;
+    summary.proxies_hidden = true;
     summary.last_seq = last_seq(channel);
     summary
 }

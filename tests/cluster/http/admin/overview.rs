@@ -36,6 +36,11 @@ async fn a_user_sees_the_totals_of_its_own_channels_even_without_a_leader() {
         GET /nodes -> 403
     "#;
     run(&shop, script).await;
+    let reader = run(&root, r#"POST /users {"name":"screen","read":["shop.us"]} -> 201"#).await;
+    let script = r#"
+        GET /overview -> 200 {"channels":[{"name":"shop.us","accepted":1,"pending":0,"proxies_hidden":true}]}
+    "#;
+    run(&anybody.token(token_of(&reader)), script).await;
 
     let column = |answer: &Value, field: &str| -> Vec<Value> {
         answer["nodes"].as_array().unwrap().iter().map(|node| node[field].clone()).collect()
