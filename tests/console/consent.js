@@ -18,6 +18,13 @@ async function queue(channel) {
   return `channels/${channel}/proxies/workers`;
 }
 
+/** Leases exactly `count` jobs, for longer than a test takes. */
+async function lease(proxy, count) {
+  for (let left = count; left > 0; ) {
+    left -= (await api("POST", `${proxy}/pull`, { max: left, wait_ms: 30_000, lease_ms: 600_000 })).deliveries.length;
+  }
+}
+
 const pending = async (proxy) => (await api("GET", proxy)).pending;
 const says = (tab, text) => tab.find("dialog").getByRole("status").filter({ hasText: text }).waitFor();
 const edit = (tab, property) => tab.row(property).getByRole("button", { name: "Edit", exact: true }).click();
@@ -109,7 +116,7 @@ browserTest("a purge with a filter first says how many events pass it", async (o
 browserTest("a purge names the jobs that run or are delayed", async (open) => {
   const proxy = await queue("busy");
   await publish("busy", 3);
-  await api("POST", `${proxy}/pull`, { max: 1 });
+  await lease(proxy, 1);
   await api("PATCH", "channels/busy/qos", { start_delay: "1h" });
   await publish("busy", 2);
   const tab = await open(proxy);
@@ -124,7 +131,7 @@ browserTest("a purge asks again if jobs have begun to run", async (open) => {
   const tab = await open(proxy);
   await tab.find("button", "Purge").click();
   await says(tab, "drops 10 events");
-  await api("POST", `${proxy}/pull`, { max: 4 });
+  await lease(proxy, 4);
   await tab.answer("Purge");
   await says(tab, "4 running");
   assert.equal(await pending(proxy), 10);
@@ -197,6 +204,14 @@ browserTest("a new channel gets its retention, and its properties show the limit
   await tab.row("retention").getByText("7 d", { exact: true }).waitFor();
   for (const limit of ["history_events", "history_bytes"]) await tab.row(limit).getByText("no limit").first().waitFor();
   assert.equal((await tab.keys("Common"))[0].startsWith("retention"), true);
+
+  await edit(tab, "history_events");
+  assert.equal(await tab.find("dialog").getByLabel("Value").getAttribute("placeholder"), "Inherit (no limit)");
+  await tab.answer("Save", { Value: "many" });
+  await tab.alerts("history_events cannot be 'many'");
+  assert.doesNotMatch(await tab.find("dialog").innerText(), /bad_value/i);
+  await tab.answer("Save", { Value: "5000" });
+  await tab.row("history_events").getByText("default: no limit").waitFor();
 });
 
 browserTest("a channel that exists is not called ready", async (open) => {

@@ -7,6 +7,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { after } from "node:test";
 
 import { api, binary, browserTest, nodes, request, rootToken, settingsFile, until } from "./support.js";
@@ -25,29 +26,25 @@ after(async () => {
   await rm(scratch, { recursive: true });
 });
 
-/** Runs the program until the tests have ended. */
+/** Runs the program until the tests have ended. Returns the lines of its output, as they come. */
 function start(...words) {
-  const child = spawn(binary, words, { stdio: "ignore" });
+  const child = spawn(binary, words, { stdio: ["ignore", "pipe", "ignore"] });
   const exited = once(child, "exit");
   stops.push(() => (child.kill("SIGKILL"), exited));
+  const lines = [];
+  createInterface(child.stdout).on("line", (line) => lines.push(line));
+  return lines;
 }
-
-async function listening(server = createServer()) {
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  return server;
-}
-
-const addressOf = (server) => `127.0.0.1:${server.address().port}`;
 
 /** Starts a cluster of one node. By default it has the settings and tokens of the first. */
 async function startCluster(settings = ["--config", settingsFile]) {
   const directory = await mkdtemp(join(scratch, "node-"));
-  const servers = await Promise.all([1, 2, 3, 4].map(() => listening()));
-  const [listen, peer, admin, http] = servers.map(addressOf);
-  await Promise.all(servers.map((server) => once(server.close(), "close")));
-  const flags = ["--listen", listen, "--peer", peer, "--admin", admin, "--http", http];
-  start("node", "--bootstrap", "--data-dir", directory, ...settings, ...flags);
-  const url = `http://${http}`;
+  // The node chooses its ports, because another test could take one that was found free here.
+  const flags = ["--listen", "--peer", "--admin", "--http"].flatMap((flag) => [flag, "127.0.0.1:0"]);
+  const lines = start("node", "--bootstrap", "--data-dir", directory, ...settings, ...flags);
+  await until(() => lines.length > 0);
+  const { client_addr: listen, http_addr } = JSON.parse(lines[0]);
+  const url = `http://${http_addr}`;
   await until(() => fetch(`${url}/readyz`).then(({ ok }) => ok, () => false));
   async function call(method, route, body = {}) {
     const headers = { Authorization: `Bearer ${rootToken}`, "Content-Type": "application/json" };
@@ -64,20 +61,19 @@ async function linkTo(address) {
   const [host, port] = address.split(":");
   const sockets = [];
   let isCut = false;
-  const server = await listening(
-    createServer((near) => {
-      if (isCut) return near.destroy();
-      const far = connect(Number(port), host);
-      for (const socket of [near, far]) sockets.push(socket.on("error", () => {}));
-      near.pipe(far).pipe(near);
-    }),
-  );
+  const server = createServer((near) => {
+    if (isCut) return near.destroy();
+    const far = connect(Number(port), host);
+    for (const socket of [near, far]) sockets.push(socket.on("error", () => {}));
+    near.pipe(far).pipe(near);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
   function cut() {
     isCut = true;
     for (const socket of sockets) socket.destroy();
   }
   stops.push(() => (cut(), server.close()));
-  return { address: addressOf(server), cut };
+  return { address: `127.0.0.1:${server.address().port}`, cut };
 }
 
 const hub = await startCluster();
@@ -101,6 +97,26 @@ browserTest("Edit user brings back no right that was revoked meanwhile", async (
   await closed(tab);
   const { publish, manage, role, read, consume_proxies } = (await api("GET", "users/clerk")).rights;
   assert.deepEqual([publish, manage, role, read, consume_proxies], [["a", "c"], [], null, ["news"], ["a/x"]]);
+});
+
+browserTest("a token gets a lifetime, which a rotation keeps, changes or ends", async (open) => {
+  const lifetime = async () => (await api("GET", "users/guest")).lifetime_ms;
+  const tab = await open("users");
+  await tab.find("button", "New user").click();
+  await tab.answer("Create", { Name: "guest", "Token lifetime": "30" });
+  await tab.alerts("Token lifetime: '30' is not a duration");
+  await tab.answer("Create", { "Token lifetime": "30d" });
+  await tab.answer("Done");
+  assert.equal(await lifetime(), 30 * 86_400_000);
+
+  for (const [shown, typed, ms] of [["30 d", "30 d", 30 * 86_400_000], ["30 d", "1h 30m", 5_400_000], ["90 min", "", null]]) {
+    await tab.open("users");
+    await pressInRow(tab, "guest", "Rotate token");
+    assert.equal(await field(tab, "Token lifetime").inputValue(), shown);
+    await tab.answer("Rotate", { "Token lifetime": typed });
+    await tab.answer("Done");
+    assert.equal(await lifetime(), ms);
+  }
 });
 
 browserTest("Edit member brings back no right that was revoked meanwhile", async (open) => {
@@ -144,6 +160,11 @@ browserTest("a schedule that is edited or set again keeps all its other values",
   await tab.answer("Save");
   await tab.row("nightly").getByText("0 4 1 1 *").waitFor();
   assert.deepEqual(await others(), before);
+
+  await pressInRow(tab, "nightly", "Edit");
+  assert.equal(await field(tab, "Deadline").inputValue(), "1500 ms");
+  await tab.answer("Save", { Deadline: "2h" });
+  await tab.row("nightly").getByText("deadline 2 h").waitFor();
 });
 
 browserTest("an edited schedule keeps fields and headers with integers above 2^53", async (open) => {
@@ -316,10 +337,10 @@ browserTest("the lag behind a cut link is unknown, and removing the member names
   await tab.row("prices").getByText("no lag").waitFor();
   link.cut();
   await hub.api("POST", "channels/prices/events", { price: 1 });
-  await tab.row("prices").getByText(/^unknown for \d+ s$/).waitFor();
-  await tab.find("group", "Picture of the clusters").getByText(/^unknown for \d+ s$/).waitFor();
+  await tab.row("prices").getByText(/^unknown for [\d.]+ (s|min)/).waitFor();
+  await tab.find("group", "Picture of the clusters").getByText(/^unknown for [\d.]+ (s|min)/).waitFor();
   await tab.open("");
-  await tab.page.getByText(/^Its lag is unknown for \d+ s/).waitFor();
+  await tab.page.getByText(/^Its lag is unknown for [\d.]+ (s|min)/).waitFor();
 
   const [{ name }] = (await hub.api("GET", "channels/prices/proxies")).proxies;
   const atHub = await open("clusters", { node: { ...nodes[0], url: hub.url } });

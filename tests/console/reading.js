@@ -95,6 +95,7 @@ browserTest("the search finds ids that are numbers or have spaces, and still fin
   }
   await tab.page.locator("#toasts").getByRole("link", { name: "Show sequence 1", exact: true }).click();
   await tab.find("region", "Event 1").waitFor();
+  assert.equal(await tab.page.locator("#toasts a").count(), 0);
   await search(tab, "order 18");
   await tab.page.getByText(/No retained event or dead letter has this id/).waitFor();
 });
@@ -166,4 +167,15 @@ browserTest("a duration has its units, and is not rounded by half", async (open)
     return values.map(duration);
   }, [0, 250, 1950, 59_999, 119_000, 3_600_000, 6_960_000, 169_200_000]);
   assert.deepEqual(shown, ["0 s", "250 ms", "1.9 s", "59 s", "1 min 59 s", "1 h", "1 h 56 min", "1 d 23 h"]);
+});
+
+browserTest("a duration is read as people type it, and never guessed", async (open) => {
+  const tab = await open("");
+  const taken = { "": null, "250ms": 250, "1.5 Hours": 5_400_000, "1h30m": 5_400_000, "2 min 5 s": 125_000, "1w": 604_800_000 };
+  const refused = ["30", "1h 30", "1M", "1,5h", "-1s", "in 1h", "3 fortnights", `${"9".repeat(20)}d`];
+  const read = await tab.page.evaluate(async (texts) => {
+    const { typedMs } = await import(new URL("lib/format.js", document.querySelector("script[type=module]").src));
+    return Promise.all(texts.map(async (text) => typedMs("Age", text)).map((ms) => ms.catch(({ message }) => message)));
+  }, [...Object.keys(taken), ...refused]);
+  assert.deepEqual(read, [...Object.values(taken), ...refused.map((text) => `Age: '${text}' is not a duration`)]);
 });

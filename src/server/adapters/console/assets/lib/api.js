@@ -5,10 +5,13 @@ import { cut } from "./format.js";
 /** Longer than the node waits for a leader, so that its own answer comes first. */
 const TIMEOUT_MS = 20_000;
 
+/** The codes that precede the errors of properties. They are for programs. */
+const PROPERTY_CODES = /\b(bad|unavailable)_(property|value): /g;
+
 /** A refusal by the node, or with status 0, the lack of an answer. */
 export class ApiError extends Error {
   constructor(status, { code, message, hint }) {
-    super(message);
+    super(message.replace(PROPERTY_CODES, ""));
     Object.assign(this, { status, code, hint });
   }
 

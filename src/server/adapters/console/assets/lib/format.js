@@ -56,6 +56,35 @@ export function exact(value, unit) {
   return `${count(value / size)} ${name}`;
 }
 
+/** A duration as one types it, which `typedMs` reads back exactly. Empty if there is none. */
+export const msToType = (ms) => (ms ? exact(ms, "ms").replaceAll(",", "") : "");
+
+const TYPED_UNITS = [
+  [/^(ms|msecs?|millis|milliseconds?)$/i, 1],
+  [/^(s|secs?|seconds?)$/i, 1000],
+  // To the node, a lone `M` is a month.
+  [/^m$/, 60_000],
+  [/^(mins?|minutes?)$/i, 60_000],
+  [/^(h|hrs?|hours?)$/i, 3_600_000],
+  [/^(d|days?)$/i, 86_400_000],
+  [/^(w|weeks?)$/i, 7 * 86_400_000],
+  [/^(y|years?)$/i, 365.25 * 86_400_000],
+];
+
+/** The milliseconds of a duration such as `90s` or `1 h 30 min`, or null for an empty text. `label` names its field. */
+export function typedMs(label, text) {
+  if (text === "") return null;
+  let sum = 0;
+  const rest = text.replace(/(\d+(?:\.\d+)?)\s*([a-z]+)\s*/giy, (_, number, unit) => {
+    sum += number * TYPED_UNITS.find(([names]) => names.test(unit))?.[1];
+    return "";
+  });
+  const ms = Math.round(sum);
+  if (rest === "" && Number.isSafeInteger(ms)) return ms;
+  const hint = "write a number and one of the units ms, s, min, h, d, w and y, as in 90s or 30d";
+  throw Object.assign(new Error(`${label}: '${text}' is not a duration`), { hint });
+}
+
 /** The local time of day, with the date unless it is today, and with the year unless it is this one. */
 export function clock(ms) {
   const date = new Date(ms);
@@ -76,6 +105,7 @@ export function sentence(text) {
 
 /** Shows as escapes the characters that are invisible, or that reorder the text around them. */
 export function visible(text) {
+  // eslint-disable-next-line no-control-regex -- These are the characters to be found.
   const hidden = /[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ufeff]/g;
   return text.replace(hidden, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }

@@ -93,8 +93,8 @@ export function filterBar({ channel, filter, proxy, signal, onTry, onSequence },
     if (address) {
       show();
       const bySequence = link(`Show sequence ${seq}`, ["channels", channel, "events"], { seq });
-      if (seq !== null) toast([`This event has the id ${text}. `, bySequence]);
       location.hash = address;
+      if (seq !== null) toast([`This event has the id ${text}. `, bySequence]);
     } else if (seq !== null) {
       showSequence();
     } else {

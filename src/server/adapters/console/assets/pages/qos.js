@@ -17,14 +17,19 @@ function shown(value, unit) {
   return hasOwnUnit ? exact(value, unit) : `${exact(value, unit)} ${unit}`.trim();
 }
 
-/** A limit of the history has no default beside another one, which the node says with its highest value. */
-function valueInForce({ property, effective, effective_from, unit }) {
-  const isLifted = /^history_(events|bytes)$/.test(property) && effective_from === "default" && effective >= 2 ** 40;
-  return isLifted ? "no limit" : shown(effective, unit);
+/**
+ * The value of a row that is `effective` or `inherited`. A limit of the history has no default beside another one,
+ * which the node says with the highest value that it allows.
+ */
+function valueText(row, which) {
+  const highest = Number(row.allowed.match(/ to (\d+)/)?.[1]);
+  const isLifted = row.property.startsWith("history_") && row[`${which}_from`] === "default" && row[which] === highest;
+  return isLifted ? "no limit" : shown(row[which], row.unit);
 }
 
-function valueField({ own, inherited, allowed, unit }) {
-  const fallback = `Inherit (${shown(inherited, unit)})`;
+function valueField(row) {
+  const { own, allowed, unit } = row;
+  const fallback = `Inherit (${valueText(row, "inherited")})`;
   if (/^[a-z_]+(, [a-z_]+)*$/.test(allowed)) {
     return selectField("Value", "value", [["", fallback], ...allowed.split(", ")], {
       value: String(own),
@@ -61,9 +66,10 @@ function edit(route, row) {
   });
 }
 
-function origin({ own, effective_from, inherited, inherited_from, unit }, admin) {
+function origin(row, admin) {
+  const { own, effective_from, inherited_from } = row;
   if (own !== null) {
-    return [badge("set here", "accent"), detail(`${inherited_from}: ${shown(inherited, unit)}`)];
+    return [badge("set here", "accent"), detail(`${inherited_from}: ${valueText(row, "inherited")}`)];
   }
   if (effective_from === "default") return muted("default");
   return badge(effective_from === "admin" ? `admin ${admin}` : effective_from);
@@ -93,7 +99,7 @@ export function qosTable({ channel, route, properties, admin, label = "QoS" }) {
         "Property",
         ({ property, meaning }) => [h("strong", {}, property), detail(prose(capitalized(meaning)))],
       ],
-      ["Value", valueInForce, "tight"],
+      ["Value", (row) => valueText(row, "effective"), "tight"],
       ["From", (row) => origin(row, admin), "tight"],
       may("manage", channel) && ["Actions", editButton, "buttons"],
     ],

@@ -1,7 +1,7 @@
 // The schedules of a channel: look, set, edit, run, pause, resume, remove.
 
 import { api, call, path } from "../lib/api.js";
-import { duration, plural, visible } from "../lib/format.js";
+import { duration, msToType, plural, typedMs, visible } from "../lib/format.js";
 import { isJson, parseWithRawData } from "../lib/json.js";
 import { may, mayRead } from "../lib/rights.js";
 import { ask } from "../ui/dialog.js";
@@ -30,12 +30,15 @@ function withData(event, text) {
   return { ...rest, ...(datacontenttype?.includes("json") && { datacontenttype }), data: text };
 }
 
+/** A number without a unit is seconds. */
+const deadlineMs = (text) => typedMs("Deadline", /^\d+(\.\d+)?$/.test(text) ? `${text}s` : text);
+
 /** A schedule with the values of the edited fields. All else stays, also what the form does not show. */
 function withEdits(old, { schedule = old.schedule, zone = old.zone, type, data, deadline, noOverlap }) {
   const edited = { ...old, schedule, zone, event: { ...old.event } };
   if (type !== undefined) edited.event.type = type || "event";
   if (data !== undefined) edited.event = withData(edited.event, data);
-  if (deadline !== undefined) edited.deadline_ms = deadline ? Math.round(deadline * 1000) : null;
+  if (deadline !== undefined) edited.deadline_ms = deadlineMs(deadline);
   if (noOverlap !== undefined) edited.no_overlap = Boolean(noOverlap);
   return edited;
 }
@@ -63,9 +66,8 @@ function scheduleFields({ schedule, zone, deadline_ms, no_overlap, event = {} })
     fieldRow(
       textField("Type", "type", { value: event.type }),
       textField("Deadline", "deadline", {
-        pattern: String.raw`\d+(\.\d+)?`,
-        value: deadline_ms && deadline_ms / 1000,
-        help: "Seconds after which a time is missed. Optional.",
+        value: msToType(deadline_ms),
+        help: "How late a time may fire, such as 90s or 2h. Optional.",
       }),
     ),
     textArea("Data", "data", {

@@ -1,7 +1,7 @@
 // The users, their rights and their tokens.
 
 import { api, path } from "../lib/api.js";
-import { clock, splitList } from "../lib/format.js";
+import { clock, msToType, splitList, typedMs } from "../lib/format.js";
 import { isOperator, patternsOf } from "../lib/rights.js";
 import { replaceToken, session } from "../lib/session.js";
 import { ask, showSecret } from "../ui/dialog.js";
@@ -66,6 +66,13 @@ function rightsOf(values) {
   };
 }
 
+const LIFETIME = "Token lifetime";
+
+function lifetimeField(ms) {
+  const help = "How long the token works, such as 12h or 90d. Empty: it does not expire.";
+  return textField(LIFETIME, "lifetime", { value: msToType(ms), help });
+}
+
 function showToken({ name, token }) {
   showSecret({
     title: `Token of ${name}`,
@@ -79,10 +86,12 @@ const ownWarning = (name) => name === session.user.name && " You are signed in a
 function addUser() {
   ask({
     title: "New user",
-    fields: [nameField(), rightsFields()],
+    fields: [nameField(), rightsFields(), lifetimeField()],
     verb: "Create",
-    run: async (values) =>
-      showToken(await api.post("users", { name: values.name, ...rightsOf(values) })),
+    async run(values) {
+      const expires_in_ms = typedMs(LIFETIME, values.lifetime);
+      showToken(await api.post("users", { name: values.name, ...rightsOf(values), expires_in_ms }));
+    },
   });
 }
 
@@ -118,14 +127,19 @@ function editUser(user) {
   });
 }
 
-function rotateToken({ name }) {
+function rotateToken({ name, lifetime_ms }) {
+  const fields = [selectField("The old token keeps working", "overlap", OVERLAPS), lifetimeField(lifetime_ms)];
+  const editsOf = watchEdits(fields);
   ask({
     title: `Give ${name} a new token?`,
     text: ["Its programs must change to the new one.", ownWarning(name)],
-    fields: selectField("The old token keeps working", "overlap", OVERLAPS),
+    fields,
     verb: "Rotate",
-    async run({ overlap }) {
-      const issued = await api.post(path`users/${name}/rotate`, { overlap_ms: Number(overlap) });
+    async run(values) {
+      const request = { overlap_ms: Number(values.overlap) };
+      // Without this field, the new token gets the lifetime of the old one.
+      if ("lifetime" in editsOf(values)) request.expires_in_ms = typedMs(LIFETIME, values.lifetime);
+      const issued = await api.post(path`users/${name}/rotate`, request);
       // Somebody who signed in at an issuer does not use this token, and keeps their own name in the records.
       if (name === session.user.name && !session.user.identity) replaceToken(issued.token);
       showToken(issued);

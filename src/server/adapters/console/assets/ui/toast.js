@@ -8,7 +8,7 @@ import { errorText, iconButton, note } from "./parts.js";
 const SHOWN_MS = 6000;
 const TOASTS_MAX = 4;
 
-/** Only a message of the tone "good" goes without being dismissed. */
+/** Only a message of the tone "good" goes without being dismissed. If it has a link, it stays as long as its page. */
 export function toast(content, tone = "good") {
   const list = document.getElementById("toasts");
   const element = h(
@@ -19,8 +19,16 @@ export function toast(content, tone = "good") {
   );
   list.append(element);
   if (list.childElementCount > TOASTS_MAX) list.querySelector(".toast:has(.good):not(:last-child)")?.remove();
-  if (tone === "good") setTimeout(() => element.remove(), SHOWN_MS);
+  if (tone !== "good") return;
+  if (element.querySelector("a")) element.dataset.page = location.href;
+  else setTimeout(() => element.remove(), SHOWN_MS);
 }
+
+window.addEventListener("hashchange", ({ newURL }) => {
+  for (const element of document.querySelectorAll(".toast[data-page]")) {
+    if (element.dataset.page !== newURL) element.remove();
+  }
+});
 
 onWarning((warning) => {
   // The question that the user has just answered may have had it.
