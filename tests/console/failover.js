@@ -50,9 +50,10 @@ browserTest("a failover can be watched, the loss of a majority, and a node that 
   await until(async () => (await withRole(atLeader, "follower")).length, 2);
 
   process.kill(leader.pid, "SIGKILL");
+  // This message is shown only for seconds, so it is looked for first.
+  await tab.find("status").getByText(/is the leader now/).waitFor();
   await until(() => withRole(tab, "down"), [id]);
   await until(async () => (await withRole(tab, "leader")).length, 1);
-  await tab.find("status").getByText(/is the leader now/).waitFor();
 
   // The page of the dead node says so, and leads to the others.
   await atLeader.alerts("This node does not answer");

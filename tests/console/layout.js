@@ -94,9 +94,7 @@ browserTest("every page and dialog fits a phone and 1280 px, with long names", a
   await tab.find("navigation", "Main").waitFor();
 
   for (const [name, [route, ...buttons]] of Object.entries(PAGES)) {
-    const left = await tab.page.locator("h1").elementHandle();
     await tab.open(route);
-    if (route) await left.waitForElementState("hidden");
     await tab.shows(/./);
     flaws.push(...(await inspect(tab, name)));
     for (const button of buttons) {

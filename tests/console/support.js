@@ -76,6 +76,18 @@ export async function until(read, expected = true) {
   }
 }
 
+/**
+ * Runs in a page, and returns when the console has drawn the page at `newURL`. A browser does nothing for the
+ * address that it is at, so the rows would stay as the last poll has left them.
+ */
+function changeHash(newURL) {
+  return new Promise((resolve) => {
+    window.addEventListener("hashchange", () => resolve(), { once: true });
+    if (location.href === newURL) window.dispatchEvent(new HashChangeEvent("hashchange", { newURL }));
+    else location.href = newURL;
+  });
+}
+
 /** A browser tab. It records everything that no page of the console may do. */
 class Tab {
   faults = [];
@@ -105,9 +117,11 @@ class Tab {
     });
   }
 
-  /** Opens an address such as `channels/orders`. */
-  open(route) {
-    return this.page.goto(`${this.node.url}/#/${route}`);
+  /** Opens an address such as `channels/orders`. Afterwards the page has nothing that it has read before. */
+  async open(route) {
+    const { href } = new URL(`${this.node.url}/#/${route}`);
+    if (this.page.url().startsWith(`${this.node.url}/#`)) await this.page.evaluate(changeHash, href);
+    else await this.page.goto(href);
   }
 
   async signIn(token) {
@@ -184,8 +198,12 @@ export function browserTest(name, body) {
     let rootTab = spareTab;
     spareTab = null;
     if (rootTab) tabs.push(rootTab);
+    let hasOldToasts = rootTab !== null;
     async function open(route, options) {
       if (options) return newTab(route, options, tabs);
+      // Those of an earlier test would cover buttons, and could be taken for this test's.
+      if (hasOldToasts) await rootTab.page.evaluate(() => document.getElementById("toasts").replaceChildren());
+      hasOldToasts = false;
       if (rootTab) await rootTab.open(route);
       return (rootTab ??= await newTab(route, {}, tabs));
     }
