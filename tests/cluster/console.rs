@@ -3,6 +3,7 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use aqueduct::client::{AdminClient, AdminOptions};
 use aqueduct::unstable::types::{Name, Qos, limits};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::real_clients::{packages, tools};
-use crate::support::{CLIENT_TOKEN, Cluster, SOON, binary, both, secured_cluster};
+use crate::support::{CLIENT_TOKEN, Cluster, SOON, Slot, binary, secured_cluster_in};
 
 /// The programs and packages that drive a browser.
 struct Browser {
@@ -48,35 +49,74 @@ impl Browser {
         command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/console").join(file));
         command.env("CONSOLE_TEST_SETUP", setup.to_string()).kill_on_drop(true);
         command.envs(self.paths.iter().cloned());
-        let output = tokio::time::timeout(SOON * 10, command.output()).await;
-        let output = output.expect("the tests end in time").expect("run node");
-        assert!(output.status.success(), "{}", both(&output));
-        both(&output)
+        #[cfg(target_os = "linux")]
+        forbid_higher_priority(&mut command);
+        // In a file, the output is there also if the tests do not end.
+        let path = cluster.path("browser.log");
+        let log = std::fs::File::create(&path).expect("create a file");
+        command.stdin(Stdio::null()).stdout(log.try_clone().expect("share a file")).stderr(log);
+        let status = tokio::time::timeout(SOON * 10, command.status()).await;
+        let printed = std::fs::read_to_string(path).expect("read the output");
+        let status = status.unwrap_or_else(|_| panic!("the tests do not end in time:\n{printed}"));
+        assert!(status.expect("run node").success(), "{printed}");
+        printed
     }
+}
+
+/// As root, Chromium would raise its threads above those of all nodes, which then miss their heartbeats.
+#[cfg(target_os = "linux")]
+fn forbid_higher_priority(command: &mut Command) {
+    use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
+
+    // SAFETY: only a system call.
+    unsafe {
+        command.pre_exec(|| {
+            // It fails for other users, who cannot raise a priority.
+            let _ = remove_capability_from_bounding_set(CapabilitySet::SYS_NICE);
+            Ok(())
+        })
+    };
+}
+
+/// A cluster with these lines of TOML, and room for a browser beside it.
+async fn browser_cluster(nodes: usize, settings: &str) -> Cluster {
+    // The browser loads the machine. The leader is to change only when a test says so, because a change ends
+    // the leases of the tests' jobs.
+    let settings = format!("stay_if_overloaded = true\nelection_timeout = '3s'\n{settings}");
+    secured_cluster_in(Slot::take_core().await, nodes, &settings).await
+}
+
+#[test]
+fn the_scripts_of_the_console_and_of_its_tests_pass_eslint() {
+    let Some(modules) = tools::on_path("node").and(tools::sdk_modules()) else { return };
+    let script = r#"
+        cp -r "$ROOT"/src/server/adapters/console/assets "$ROOT"/tests/console/{*.js,package.json} .
+        ln -s "$MODULES" node_modules
+        node_modules/.bin/eslint --max-warnings 0 ."#;
+    let dir = tempfile::tempdir().unwrap();
+    packages::shell(dir.path(), &[("MODULES", &modules)], script);
 }
 
 #[tokio::test]
 async fn the_pages_work_in_a_browser() {
     let Some(browser) = Browser::find() else { return };
-    // The browser loads the machine, and the leader is to change only when a test says so.
-    let settings = "stay_if_overloaded = true\nwebhook_allow = ['127.0.0.1']\n";
-    let cluster = secured_cluster(3, settings).await;
+    let cluster = browser_cluster(3, "webhook_allow = ['127.0.0.1']\n").await;
     let mut agent = cluster.command(&["agent", "--name", "web1", "--pool", "web"]);
-    agent.args(["--listen", "127.0.0.1:0"]).stdout(std::process::Stdio::null());
-    let _agent = agent.stderr(std::process::Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    agent.args(["--listen", "127.0.0.1:0"]).stdout(Stdio::null());
+    let _agent = agent.stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
     println!("{}", browser.run("pages.js", &cluster).await);
 }
 
 #[tokio::test]
 async fn the_console_names_its_cluster_and_shows_differences() {
     let Some(browser) = Browser::find() else { return };
-    browser.run("identity.js", &secured_cluster(2, "").await).await;
+    browser.run("identity.js", &browser_cluster(2, "").await).await;
 }
 
 /// Runs a file that needs only one node.
 async fn run_on_one_node(file: &str) {
     let Some(browser) = Browser::find() else { return };
-    browser.run(file, &secured_cluster(1, "webhook_allow = ['127.0.0.1']\n").await).await;
+    browser.run(file, &browser_cluster(1, "webhook_allow = ['127.0.0.1']\n").await).await;
 }
 
 #[tokio::test]
@@ -118,7 +158,7 @@ async fn rights_and_refusals_are_the_servers() {
     let Some(browser) = Browser::find() else { return };
     let paths = build_workers().map(|dir| ("CONSOLE_TEST_WORKERS", dir)).into_iter().collect();
     let browser = Browser { paths, ..browser };
-    browser.run("sessions.js", &secured_cluster(1, "").await).await;
+    browser.run("sessions.js", &browser_cluster(1, "").await).await;
 }
 
 #[tokio::test]
@@ -128,7 +168,7 @@ async fn people_sign_in_at_an_issuer_and_again_at_expiry() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("oidc.toml");
     std::fs::write(&file, "").unwrap();
-    let cluster = secured_cluster(1, &format!("oidc_file = {file:?}\n")).await;
+    let cluster = browser_cluster(1, &format!("oidc_file = {file:?}\n")).await;
     let paths = vec![("CONSOLE_TEST_ISSUER_MODULES", modules), ("CONSOLE_TEST_OIDC_FILE", file)];
     Browser { paths, ..browser }.run("single-sign-on.js", &cluster).await;
 }
@@ -136,14 +176,14 @@ async fn people_sign_in_at_an_issuer_and_again_at_expiry() {
 #[tokio::test]
 async fn a_page_of_another_origin_uses_the_api() {
     let Some(browser) = Browser::find() else { return };
-    browser.run("origins.js", &secured_cluster(2, "cors_allow = ['*']\n").await).await;
+    browser.run("origins.js", &browser_cluster(2, "cors_allow = ['*']\n").await).await;
 }
 
 #[tokio::test]
 #[ignore = "slow: scripts/nightly runs it"]
 async fn pages_stay_small_with_the_most_channels() {
     let Some(browser) = Browser::find() else { return };
-    let cluster = secured_cluster(1, "").await;
+    let cluster = browser_cluster(1, "").await;
     let servers = AdminOptions::new(cluster.local.servers());
     let options = AdminOptions { token: CLIENT_TOKEN.into(), patience: SOON, ..servers };
     let admin = AdminClient::new(options);

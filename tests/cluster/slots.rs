@@ -39,4 +39,9 @@ impl Slot {
         });
         Slot { _permit: permit, _held: held }
     }
+
+    /// Waits until there is room for a browser, which keeps a core busy, and for its nodes.
+    pub async fn take_core() -> Slot {
+        Slot::take(PROCESSES_PER_CORE).await
+    }
 }

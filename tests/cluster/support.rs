@@ -67,16 +67,20 @@ pub async fn cluster(nodes: usize, extra: &[&str]) -> Cluster {
 /// the files `client.token`, `cluster.token` and `node.toml` under [`Cluster::path`]. Commands run
 /// as `root`.
 pub async fn secured_cluster(nodes: usize, settings: &str) -> Cluster {
-    start_secured(nodes, settings, false).await
+    secured_cluster_in(Slot::take(nodes).await, nodes, settings).await
+}
+
+/// A [`secured_cluster`] for a test that needs more room than its nodes.
+pub async fn secured_cluster_in(slot: Slot, nodes: usize, settings: &str) -> Cluster {
+    start_secured(slot, nodes, settings, false).await
 }
 
 /// A [`secured_cluster`] that requires TLS, with the files of `cert init` in `certs`.
 pub async fn tls_cluster(nodes: usize, settings: &str) -> Cluster {
-    start_secured(nodes, settings, true).await
+    start_secured(Slot::take(nodes).await, nodes, settings, true).await
 }
 
-async fn start_secured(nodes: usize, settings: &str, tls: bool) -> Cluster {
-    let slot = Slot::take(nodes).await;
+async fn start_secured(slot: Slot, nodes: usize, settings: &str, tls: bool) -> Cluster {
     let dir = tempfile::tempdir().expect("make a temporary directory");
     let path = |name: &str| dir.path().join(name);
     std::fs::write(path("client.token"), CLIENT_TOKEN).expect("write a token");

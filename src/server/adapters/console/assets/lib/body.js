@@ -40,6 +40,7 @@ const hexBytes = (bytes) => Array.from(bytes, (byte) => hex(byte, 2)).join(" ");
 function beginningAsText(bytes) {
   try {
     const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: true });
+    // eslint-disable-next-line no-control-regex -- These characters show that it is no text.
     return text === "" || /[\x00-\x08\x0e-\x1a\x1c-\x1f]/.test(text) ? null : text;
   } catch {
     return null;
