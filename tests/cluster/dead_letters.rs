@@ -19,6 +19,12 @@ async fn ledger(cluster: &Cluster, name: &str) -> Value {
     proxies.into_iter().find(|proxy| proxy["name"] == name).expect("the consumer")
 }
 
+/// Receives the events that are pending for a consumer of the default channel, which must be `count`.
+async fn receive(cluster: &Cluster, name: &str, count: u64) -> Vec<Value> {
+    assert_eq!(ledger(cluster, name).await["pending"], count, "{name}");
+    cluster.lines(&["sub", "default", "--name", name, "--max", &count.to_string()]).await
+}
+
 /// Three events that `billing` gave up after two deliveries each, and `audit` has had.
 async fn given_up() -> Cluster {
     let cluster = cluster(3, &["--snapshot-log-bytes", "1048576"]).await;
@@ -28,8 +34,8 @@ async fn given_up() -> Cluster {
     for body in ["one", "two", "three"] {
         cluster.lines(&["pub", "default", body, "--type", "bill"]).await;
     }
-    assert_eq!(seqs(&cluster.drain("default", "audit", "1").await).len(), 3);
-    let words = ["sub", "default", "--name", "billing", "--ack", "nack", "--idle-exit", "2"];
+    assert_eq!(seqs(&receive(&cluster, "audit", 3).await).len(), 3);
+    let words = ["sub", "default", "--name", "billing", "--ack", "nack", "--max", "6"];
     assert_eq!(cluster.lines(&words).await.len(), 6);
     cluster
         .until("all three are dead letters", |s| {
@@ -82,7 +88,7 @@ async fn letters_are_replayed_once_and_dropped_after_the_leader_died() {
     let replayed = one(&cluster, &["dead", "replay", "default", "1"]).await;
     assert_eq!((&replayed["replayed"], &replayed["refused"]), (&json!(1), &json!(0)));
     assert_eq!(replayed["outcomes"][0]["first_seq"], 4);
-    let got = cluster.drain("default", "billing", "1").await;
+    let got = receive(&cluster, "billing", 1).await;
     assert_eq!(got.len(), 1, "{got:#?}");
     assert_eq!((&got[0]["seq"], &got[0]["body_base64"]), (&json!(4), &json!("b25l")));
     assert_eq!(got[0]["maybe_redelivered"], true);
@@ -97,8 +103,8 @@ async fn letters_are_replayed_once_and_dropped_after_the_leader_died() {
     assert_eq!(rest["replayed"], 1);
     // The replayed event has the payload key of the first publish: snapshots go on with it.
     cluster.lines(&["pub", "bulk", "--count", "4000", "--size", "1000", "--quiet"]).await;
-    assert_eq!(cluster.drain("default", "billing", "1").await.len(), 1);
-    assert_eq!(cluster.drain("default", "audit", "1").await.len(), 1);
+    assert_eq!(receive(&cluster, "billing", 1).await.len(), 1);
+    assert_eq!(receive(&cluster, "audit", 1).await.len(), 1);
 
     let listed = one(&cluster, &["dead", "ls", "default"]).await;
     assert_eq!(listed["letters"], json!([]));

@@ -144,20 +144,31 @@ async fn the_next_leader_keeps_to_the_delay_of_a_nack() {
 #[tokio::test]
 async fn clients_of_one_name_compete_and_plain_ones_fan_out() {
     let cluster = cluster(3, &[]).await;
-    let named = ["sub", "default", "--name", "team", "--idle-exit", "4"];
-    let plain = ["sub", "default", "--idle-exit", "4"];
-    let team = [cluster.spawn(&named), cluster.spawn(&named)];
+    let outputs = ["first", "second"].map(|name| cluster.path(name));
+    let _team = outputs.each_ref().map(|path| {
+        let mut sub = cluster.command(&["sub", "default", "--name", "team", "--output", "jsonl"]);
+        sub.stdout(std::fs::File::create(path).unwrap()).kill_on_drop(true).spawn().unwrap()
+    });
+    // The status does not show when these have attached, so they begin with the first event.
+    let plain = ["sub", "default", "--from", "all", "--max", "2000"];
     let all = [cluster.spawn(&plain), cluster.spawn(&plain)];
     cluster
         .until("two clients share the consumer", |s| s["channels"][0]["proxies"][0]["clients"] == 2)
         .await;
     cluster.lines(&["pub", "default", "--count", "2000", "--size", "20"]).await;
-    let mut shared = Vec::new();
-    for child in team {
-        shared.push(crate::support::finish(child).await);
-    }
-    assert_eq!(shared[0].len() + shared[1].len(), 2000, "each event reaches one of them");
+    cluster
+        .until("all are acknowledged", |s| s["channels"][0]["proxies"][0]["acked"] == 2000)
+        .await;
+    let shared = outputs.map(|path| -> Vec<serde_json::Value> {
+        let printed = std::fs::read_to_string(path).unwrap();
+        printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    });
     assert!(shared.iter().all(|events| !events.is_empty()), "both take part");
+    let mut events = shared.concat();
+    assert_eq!(seqs(&events).len(), 2000, "each event reaches one of them");
+    // A client that has lost its connection gives its events back.
+    events.retain(|event| event["maybe_redelivered"] != true);
+    assert_eq!(seqs(&events).len(), events.len(), "no event reaches both");
     for child in all {
         let events = crate::support::finish(child).await;
         assert_eq!(seqs(&events).len(), 2000, "a plain sub sees every event");
