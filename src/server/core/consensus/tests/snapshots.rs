@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::rig::{DEADLINE, Node, Rig, Supplier, check_payloads, until};
+use super::super::Timing;
+use super::rig::{DEADLINE, Node, Rig, Supplier, check_payloads, host, until};
 
 /// Each entry makes a snapshot due, also those that come while one is being built.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -63,9 +64,8 @@ struct Scene {
 }
 
 impl Scene {
-    /// Snapshots are due every `growth` bytes; `frames` of 8 events of `bytes` come meanwhile.
-    async fn set(growth: u64, frames: u64, bytes: usize) -> Scene {
-        let mut rig = Rig::new(3, growth).await;
+    /// While the member is away, `frames` of 8 events of `bytes` come.
+    async fn set(mut rig: Rig, frames: u64, bytes: usize) -> Scene {
         let leader = rig.leader().await;
         let mut supplier = Supplier::open(&leader).await;
         let behind = (1..=3).find(|id| *id != leader.me().0).unwrap();
@@ -84,12 +84,18 @@ impl Scene {
 
     /// Much to be sent: many segments.
     async fn large() -> Scene {
-        Scene::set(256 << 10, 900, 2_000).await
+        Scene::set(Rig::new(3, 256 << 10).await, 900, 2_000).await
+    }
+
+    /// The same, with a leader that stays also on a busy machine.
+    async fn large_without_elections() -> Scene {
+        let timing = Timing { heartbeat_ms: 50, election_min_ms: 60_000, election_max_ms: 90_000 };
+        Scene::set(Rig::with_timing(3, 256 << 10, timing).await, 900, 2_000).await
     }
 
     /// Little, in few segments.
     async fn small() -> Scene {
-        Scene::set(32 << 10, 100, 200).await
+        Scene::set(Rig::new(3, 32 << 10).await, 100, 200).await
     }
 }
 
@@ -167,18 +173,21 @@ async fn a_receiver_that_dies_goes_on_where_it_ended() {
 /// However slowly it is sent: the log that follows the snapshot is still there when it has arrived.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_waits_for_a_snapshot_under_way() {
-    let Scene { mut rig, leader, mut supplier, behind } = Scene::large().await;
+    let Scene { mut rig, leader, mut supplier, behind } = Scene::large_without_elections().await;
     let node = rig.start(behind).await;
     until("a transfer", || node.status().snapshots.receiving).await;
+    let (sender, receiver) = (host(leader.me().0), host(behind));
+    rig.net.hold(&sender, &receiver);
     let before = leader.status().snapshot_index;
     // Several snapshots more, but not as much as the log keeps at most.
     for _ in 0..60 {
         supplier.send(&leader, 8, 2_000).await.unwrap();
     }
+    until("another snapshot", || (leader.status().snapshot_index > before).then_some(())).await;
     assert_eq!(node.status().snapshots.received, 0, "the transfer is over already");
+    rig.net.heal(&sender, &receiver);
     until_received(&node).await;
     let status = leader.status();
-    assert!(status.snapshot_index > before, "there was another snapshot meanwhile");
     assert!(status.purged <= before, "purged up to {} beyond {before}", status.purged);
     rig.agree().await;
     assert_eq!(node.status().snapshots.received, 1);
