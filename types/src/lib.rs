@@ -39,6 +39,7 @@ mod node_trouble;
 mod order_key;
 mod outcome;
 pub mod parse;
+mod pasted_token;
 mod qos;
 mod quota;
 mod ranges;
@@ -123,6 +124,7 @@ pub mod unstable {
     pub use crate::named_job::{JOB_ATTRIBUTE, read_job};
     pub use crate::node_trouble::NodeTrouble;
     pub use crate::order_key::{read_key, read_subject_and_id};
+    pub use crate::pasted_token::bare_token;
     pub use crate::qos::key::FOREVER;
     pub use crate::qos::{QosEntry, is_attempts};
     pub use crate::shortened::{shorten, shortened};

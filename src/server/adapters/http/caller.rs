@@ -18,6 +18,7 @@ use crate::client::{AdminClient, AdminOptions};
 use crate::core::access::{Need, Principal, SignIn};
 use crate::core::oidc::is_jwt;
 use crate::transport::Network;
+use crate::types::unstable::bare_token;
 use crate::types::{Code, Name, Rejection, TokenDigest};
 
 /// The authenticated sender of a request. A stopping node waits briefly until all callers are dropped.
@@ -103,6 +104,7 @@ impl Caller {
     ) -> Result<Caller, ApiError> {
         let peer = parts.extensions.get::<Arc<Peer>>().cloned();
         let peer = peer.ok_or_else(|| ApiError::malformed("the request has no connection"))?;
+        let token = token.map(|token| as_meant(&*api.options().authenticator, token));
         // `/metrics` does not come this way, so a monitor can raise the alert about the hold.
         let is_root = |token| api.options().authenticator.is_root(token);
         let is_users = |token| TokenDigest::of_user(token).is_some() || is_jwt(token);
@@ -281,8 +283,14 @@ pub async fn admit_monitor(
     request: &Parts,
 ) -> Result<(), Rejection> {
     let (token, last_jwt) = (token::bearer(request), LastJwt::default());
-    let sender = authenticate(authenticator, without_token, request, token.as_deref(), &last_jwt);
+    let token = token.as_deref().map(|token| as_meant(authenticator, token));
+    let sender = authenticate(authenticator, without_token, request, token, &last_jwt);
     sender.await?.principal.decide(Need::Monitor)
+}
+
+/// A token without what was pasted with it, unless the whole text is the client token.
+fn as_meant<'a>(authenticator: &dyn Authenticator, token: &'a str) -> &'a str {
+    if authenticator.is_root(token) { token } else { bare_token(token) }
 }
 
 fn token_replaced() -> Rejection {
@@ -469,6 +477,12 @@ mod tests {
         fn catch_up(&self) -> BoxFuture<'_, ()> {
             Box::pin(async {})
         }
+    }
+
+    #[test]
+    fn a_client_token_that_looks_pasted_stays_whole() {
+        let node = Node { client_token: Some("'secret'"), ..Node::default() };
+        assert_eq!(["'secret'", "'other'"].map(|it| as_meant(&node, it)), ["'secret'", "other"]);
     }
 
     #[tokio::test]

@@ -5,6 +5,7 @@ use crate::core::oidc::is_jwt;
 use crate::node::credentials::Current;
 use crate::node::token::Secret;
 use crate::operations::admin::{JOINING_NODE, LISTED_NODE};
+use crate::types::unstable::bare_token;
 use crate::types::{ClusterId, Code, Rejection, TokenDigest, advice, limits};
 use crate::wire::{Hello, Service};
 
@@ -100,13 +101,16 @@ fn check_token(hello: &mut Hello, config: &ListenerConfig) -> Result<(), Rejecti
         Requires::Nothing => (Secret::default(), ""),
     };
     let is_for_clients = config.requires != Requires::ClusterToken;
+    if is_for_clients && !token.matches(&hello.token) {
+        hello.token = bare_token(&hello.token).into();
+    }
     let jwt = (is_for_clients && is_jwt(&hello.token)).then(|| TokenDigest::of_jwt(&hello.token));
     if jwt.is_none() && hello.token.len() > limits::TOKEN_BYTES_MAX {
         let (bytes, max) = (hello.token.len(), limits::TOKEN_BYTES_MAX);
         let message = format!(
             "the token has {bytes} bytes, and only a client's JWT may have more than {max}"
         );
-        let of_jwt = "give a JWT by itself, without `Bearer` before it or quotes around it";
+        let of_jwt = "give only the token, with no other text around it";
         let hint = if is_for_clients { of_jwt } else { hint };
         return Err(Rejection::new(Code::Unauthorized, message).hint(hint));
     }

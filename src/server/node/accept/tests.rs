@@ -225,7 +225,8 @@ fn a_jwt_is_not_root_at_a_node_without_a_client_token() {
     for (requires, token, has_digest) in [
         (Requires::ClientToken, jwt.clone(), Ok(true)),
         (Requires::Nothing, jwt.clone(), Ok(true)),
-        (Requires::ClientToken, format!("Bearer {jwt}"), Err(Code::Unauthorized)),
+        (Requires::ClientToken, format!("Bearer {jwt}"), Ok(true)),
+        (Requires::ClientToken, format!("\"{jwt}\""), Ok(true)),
         (Requires::ClusterToken, jwt, Err(Code::Unauthorized)),
         (Requires::ClientToken, "x".repeat(limits::TOKEN_BYTES_MAX + 1), Err(Code::Unauthorized)),
     ] {
