@@ -85,6 +85,7 @@ func (w *worker) supervise(t *task, d *Delivery) (interruption, err error) {
 			t.interrupt(limit)
 		}
 	}
+	w.confirmLease(t)
 	if w.expired.Err() != nil {
 		t.interrupt(ErrStopped)
 	}

@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// freezeMin is the shortest time without a look at the clocks that is a freeze, however short the leases are.
+const freezeMin = 2 * time.Second
+
 // verdict is what becomes of an event. Without an action, nothing is sent.
 type verdict struct {
 	action     string
@@ -90,6 +93,39 @@ func (w *worker) renewalInterval() time.Duration {
 	return max(renewalInterval(time.Duration(w.lease.Load()), !w.options.NoInterrupt), time.Millisecond)
 }
 
+// countFreezes says how often the process has stood still for so long that a lease may have ended.
+// The renewals call it too, so only a freeze leaves a long time between two calls. The caller holds the mutex.
+func (w *worker) countFreezes() int {
+	now := time.Now()
+	// Round leaves only the wall clock, which alone goes on while a machine is suspended.
+	still := max(now.Sub(w.awakeAt), now.Round(0).Sub(w.awakeAt))
+	if still > max(time.Duration(w.lease.Load())/2, freezeMin) {
+		w.freezes++
+	}
+	w.awakeAt = now
+	return w.freezes
+}
+
+// confirmLease interrupts a job that must not start. After a freeze, it waits for a renewal.
+func (w *worker) confirmLease(t *task) {
+	for t.ctx.Err() == nil {
+		var loss error
+		var isConfirmed bool
+		w.locked(func() { loss, isConfirmed = t.loss, t.freezes == w.countFreezes() })
+		switch {
+		case loss != nil:
+			t.interrupt(loss)
+		case isConfirmed:
+			return
+		case w.stopping.Err() != nil:
+			t.interrupt(ErrStopped)
+		default:
+			notify(w.renewalDue)
+			sleep(w.stopping, 100*time.Millisecond)
+		}
+	}
+}
+
 // renewLeases does not wait for a silent node, because a new leader waits only five seconds for a renewal.
 func (w *worker) renewLeases() {
 	interval := w.renewalInterval()
@@ -101,7 +137,7 @@ func (w *worker) renewLeases() {
 			return
 		case <-ticker.C:
 			w.client.canvass(w.settling, w.renew)
-		case <-w.leaseChanged:
+		case <-w.renewalDue:
 			// Renewals never get rarer, because leases of the former length may be held.
 			interval = min(interval, w.renewalInterval())
 			ticker.Reset(interval)
@@ -113,7 +149,9 @@ func (w *worker) renewLeases() {
 // renew returns whether each lease is now renewed, or known to be lost.
 func (w *worker) renew(ctx context.Context) bool {
 	var tasks []*task
+	var freezes int
 	w.locked(func() {
+		freezes = w.countFreezes()
 		for t := range w.leases {
 			tasks = append(tasks, t)
 		}
@@ -142,6 +180,9 @@ func (w *worker) renew(ctx context.Context) bool {
 			} else {
 				refusal = answer.Results[i].Error
 			}
+			if refusal == nil {
+				w.locked(func() { t.freezes = freezes })
+			}
 			repeat, interruption := afterRenewal(refusal)
 			isComplete = isComplete && !repeat
 			if interruption != nil && !t.isEnding.Load() {
@@ -156,6 +197,7 @@ func (w *worker) lose(t *task, interruption error, message string) {
 	var wasHeld bool
 	w.locked(func() {
 		_, wasHeld = w.leases[t]
+		t.loss = interruption
 		delete(w.leases, t)
 	})
 	if !wasHeld {

@@ -66,7 +66,7 @@ type worker struct {
 	settling      context.Context // It ends the client's timeout after the last handler of a stop.
 	pullsClosed   chan struct{}   // No pull can take a released event again.
 	changed       chan struct{}
-	leaseChanged  chan struct{}
+	renewalDue    chan struct{}
 	lease         atomic.Int64
 	maxDeliveries atomic.Int64
 	noResults     atomic.Uint64 // The queue kept no results when this was its newest job.
@@ -85,6 +85,8 @@ type worker struct {
 	carries  bool
 	acks     []*task // While carries is set, they wait here for the next pull.
 	fault    error
+	freezes  int
+	awakeAt  time.Time // When the freezes were last counted.
 }
 
 // task is an event that is leased to the worker.
@@ -101,6 +103,10 @@ type task struct {
 	interrupt context.CancelCauseFunc
 	isEnding  atomic.Bool // From now on, a renewal may be refused because of the job's own verdict.
 	carried   chan bool   // It says whether a pull has settled the job.
+
+	// The worker's mutex guards these.
+	freezes int   // Their number before the request that has last given or renewed the lease.
+	loss    error // It is set when a renewal is refused.
 }
 
 type pulled struct {
@@ -130,10 +136,11 @@ func (w *worker) run(ctx context.Context, o WorkOptions) error {
 	}
 	w.options = o
 	w.name = workerName()
+	w.awakeAt = time.Now()
 	w.path = proxyPath(w.channel, w.proxy)
 	w.pullsClosed = make(chan struct{})
 	w.changed = make(chan struct{}, 1)
-	w.leaseChanged = make(chan struct{}, 1)
+	w.renewalDue = make(chan struct{}, 1)
 	w.leases = map[*task]struct{}{}
 	w.started = map[*task]struct{}{}
 	w.suspects = map[*task]struct{}{}
@@ -221,7 +228,7 @@ func (w *worker) readSettings(ctx context.Context, call caller) *Error {
 	w.maxDeliveries.Store(int64(proxy.MaxDeliveries))
 	lease := int64(min(time.Duration(proxy.AckWaitMs)*time.Millisecond, 12*time.Hour))
 	if w.lease.Swap(lease) > lease {
-		notify(w.leaseChanged)
+		notify(w.renewalDue)
 	}
 	return nil
 }
@@ -333,7 +340,9 @@ func (w *worker) carry(carries bool) {
 func (w *worker) pull(ctx context.Context, count int, wait time.Duration) ([]*task, *Error) {
 	id := newID()
 	var acks []*task
+	var freezes int
 	w.locked(func() {
+		freezes = w.countFreezes()
 		acks = w.acks
 		w.acks = nil
 		w.carries = len(acks) > 0
@@ -379,6 +388,7 @@ func (w *worker) pull(ctx context.Context, count int, wait time.Duration) ([]*ta
 	w.locked(func() {
 		for _, t := range answer.Deliveries {
 			t.ctx, t.interrupt = context.WithCancelCause(context.WithoutCancel(ctx))
+			t.freezes = freezes
 			w.leases[t] = struct{}{}
 		}
 	})

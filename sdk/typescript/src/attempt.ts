@@ -14,6 +14,7 @@ import type { Progress } from "./progress.js";
 import type { KeyedJob } from "./result-writer.js";
 import { conflictPauseMs, verdictFor, type Ending } from "./rules.js";
 import { inSentryScope, reportToSentry } from "./sentry.js";
+import { pause } from "./signals.js";
 import type { Task } from "./source.js";
 import { failSpan, inJobSpan } from "./tracing.js";
 import type { Steps } from "./transactions.js";
@@ -40,6 +41,9 @@ interface Handled {
 
 /** The limit of the API. */
 const DELAY_MS_MAX = 7 * 86_400_000;
+
+/** A job whose start awaits a renewal looks for that at this interval. */
+const RENEWAL_CHECK_MS = 100;
 
 const NO_RESULTS = {
   message: "the progress of jobs is not kept",
@@ -134,6 +138,7 @@ export class Attempt {
 
   /** Runs the handler, unless the job was interrupted while it waited. Without a verdict, nothing is sent. */
   async #decide(): Promise<{ verdict?: Verdict; value?: unknown }> {
+    while (this.task.source.leases.delaysStart(this.task)) await pause(RENEWAL_CHECK_MS);
     const handled = this.task.interruption ? undefined : await this.#handle();
     this.#isOver = true;
     return handled

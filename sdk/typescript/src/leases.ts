@@ -13,7 +13,7 @@ import { RenewalThread, TOKENS_MAX } from "./renewal-thread.js";
 import { afterRenewal, renewalIntervalMs } from "./rules.js";
 import { onAbort, pause, StopClock, type Cancellation } from "./signals.js";
 import { Slots } from "./slots.js";
-import { every, now } from "./timers.js";
+import { every, now, wallClock } from "./timers.js";
 
 /** What is to become of an event. */
 export type Verdict =
@@ -25,6 +25,10 @@ export type Verdict =
 /** An event whose lease is renewed. */
 export interface Lease extends Interruptible {
   pulled: Pulled;
+  /** The number of freezes before the request that has last given or renewed it. */
+  freezes: number;
+  /** Set when a renewal is refused. */
+  loss?: "cancelled" | "lease_lost";
 }
 
 interface Settled {
@@ -46,6 +50,8 @@ export const LEASE_MS_MAX = 43_200_000;
 const SETTLEMENTS_MAX = 16;
 /** A renewal without an answer is followed by another after this time. After an outage, a new leader waits only five seconds for one. */
 const RENEWAL_REPEAT_MS = 1_000;
+/** A shorter time without a look at the clocks is no freeze, however short the leases are. */
+const FREEZE_MS_MIN = 2_000;
 const ACK_KEY = JSON.stringify({ action: "ack" });
 
 function finishEach(parts: Part<void>[], results: Settled["results"]): void {
@@ -72,6 +78,9 @@ export class Leases {
   #renewal?: Promise<void>;
   #awaitedRenewal?: Promise<void>;
   #checkedAt = now();
+  #freezes = 0;
+  #awakeAt = now();
+  #awakeAtWall = wallClock();
   /** The node that has got the latest renewal. */
   #asked?: Address;
 
@@ -80,7 +89,7 @@ export class Leases {
     private readonly path: string,
     private readonly worker: string,
     private readonly pin: Pin,
-    stop: AbortSignal,
+    private readonly stop: AbortSignal,
     /** Whether a refused renewal interrupts its job. */
     private readonly interrupts: boolean,
     private readonly jobTimeoutMs: number,
@@ -104,6 +113,30 @@ export class Leases {
     this.#periodMs = periodMs;
     this.#endRenewals();
     this.#endRenewals = every(this.#periodMs, () => this.#renewUnlessRenewing());
+  }
+
+  /**
+   * How often the event loop has stood still for so long that a lease may have ended.
+   * The renewals call this too, so only a freeze leaves a long time between two calls.
+   */
+  freezes(): number {
+    const time = now();
+    // Only the wall clock goes on while a machine is suspended.
+    const wallTime = wallClock();
+    const stillMs = Math.max(time - this.#awakeAt, wallTime - this.#awakeAtWall);
+    this.#awakeAt = time;
+    this.#awakeAtWall = wallTime;
+    if (stillMs > Math.max(this.#leaseMs / 2, FREEZE_MS_MIN)) this.#freezes++;
+    return this.#freezes;
+  }
+
+  /** Whether a job's start awaits a renewal, as it does after a freeze. It interrupts a job that must not start. */
+  delaysStart(lease: Lease): boolean {
+    if (lease.loss) interrupt(lease, lease.loss);
+    if (lease.interruption || lease.freezes === this.freezes()) return false;
+    if (this.stop.aborted) interrupt(lease, "stop");
+    else this.#renewUnlessRenewing();
+    return !lease.interruption;
   }
 
   /** Begins to renew an event's lease. */
@@ -183,6 +216,7 @@ export class Leases {
 
   #renewUnlessRenewing(): void {
     this.#checkedAt = now();
+    this.freezes();
     this.#thread?.tick();
     if (this.#held.size === 0) return this.#thread?.renewed();
     this.#renewal ??= this.#renewUntilAnswered().finally(() => {
@@ -206,6 +240,7 @@ export class Leases {
 
   /** Resolves with whether each lease is now renewed or known to be lost. */
   async #renew(signal: AbortSignal): Promise<boolean> {
+    const freezes = this.freezes();
     const tokens = [...this.#held.keys()];
     let isComplete = true;
     while (tokens.length > 0) {
@@ -221,8 +256,10 @@ export class Leases {
         if (!answer) return false;
         for (const { token, error } of answer.results) {
           const decision = afterRenewal(error);
+          const lease = this.#held.get(token);
           if (decision === "repeat") isComplete = false;
           else if (decision !== "keep") this.#lose(token, decision, error as Problem);
+          else if (lease) lease.freezes = freezes;
         }
       } catch (error) {
         if (signal.aborted) return false;
@@ -255,6 +292,7 @@ export class Leases {
     // A renewal that arrives after the settlement is refused too.
     if (!lease || this.#settling.has(token)) return;
     this.#held.delete(token);
+    lease.loss = cause;
     const what = this.interrupts && cause === "cancelled" ? "is cancelled" : "has lost its lease, and may run twice";
     this.nodes.log.write(`event ${lease.pulled.seq} ${what}: ${message}`);
     if (this.interrupts) interrupt(lease, cause);

@@ -95,6 +95,7 @@ export class Source {
   async pull(max: number, waitMs: number): Promise<Task[]> {
     if (now() - this.#readAt >= SETTINGS_MS)
       this.#readAgain().catch((error) => this.nodes.log.write("the proxy's settings could not be read", error));
+    const freezes = this.leases.freezes();
     const id = randomUUID();
     let attempts = 0;
     /** The attempts that may have taken events. */
@@ -118,7 +119,7 @@ export class Source {
       this.hasFoundResults = answer.queue.keeps_results;
     }
     const since = now();
-    const tasks = (answer?.deliveries ?? []).map((pulled) => ({ source: this, pulled, since }));
+    const tasks = (answer?.deliveries ?? []).map((pulled) => ({ source: this, pulled, since, freezes }));
     tasks.forEach((task) => this.leases.hold(task));
     return tasks;
   }

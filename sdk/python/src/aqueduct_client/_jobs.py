@@ -16,15 +16,16 @@ from ._handlers import GENERATOR, Handler
 from ._job import Job
 from ._leases import Verdict
 from ._middleware import Chain, Middleware, Outcome, call, call_async, is_generator
+from ._session import STOP_CHECK
 from ._threads import Threads
 
 # So many handlers may run on after their time limit. Further ones keep their places.
 OVERDUE_MAX = 100
 LOOP_ENDED = "the handler's event loop has ended"
 INTERRUPTED = {
-    "cancelled": "event %d is cancelled, so its handler is interrupted",
-    "lease_lost": "event %d has lost its lease and may run twice, so its handler is interrupted",
-    "stop": "event %d goes back because the worker stops, so its handler is interrupted",
+    "cancelled": "event %d is cancelled, so its handler %s",
+    "lease_lost": "event %d has lost its lease and may run again, so its handler %s",
+    "stop": "event %d goes back because the worker stops, so its handler %s",
 }
 
 
@@ -128,7 +129,8 @@ class Jobs:
         """Tells the handler to end. Its job keeps its place."""
         if self._mark(job, interruption):
             self._cancel(job)
-            job.log(WARNING, None, INTERRUPTED[interruption], job.delivery.seq)
+            fate = "is not called" if job.began is None else "is interrupted"
+            job.log(WARNING, None, INTERRUPTED[interruption], job.delivery.seq, fate)
 
     def _mark(self, job: Job, interruption: _rules.Interruption) -> bool:
         """Returns whether this is the job's first interruption, and in time for its verdict."""
@@ -184,6 +186,15 @@ class Jobs:
             with suppress(RuntimeError):  # the loop is closed
                 self._loop().call_soon_threadsafe(lambda: [task.cancel() for task in job.tasks])
 
+    def _must_wait(self, job: Job) -> bool:
+        """Whether the job's start awaits a renewal. It interrupts a job that must not start."""
+        if job.began is not None or job.interrupted is not None:
+            return False
+        step = job.origin.leases.before_start(job.token)
+        if step != "start" and step != "wait":
+            self.interrupt(job, step)
+        return step == "wait"
+
     def _call(self, job: Job) -> object:
         job.began = time.monotonic()
         if job.interrupted is not None:  # while it waited for its start
@@ -208,6 +219,8 @@ class Jobs:
         return asyncio.run_coroutine_threadsafe(run, self._loop()).result()
 
     def _run_in_thread(self, job: Job) -> None:
+        while self._must_wait(job):
+            time.sleep(STOP_CHECK)
         outcome = job.context.run(call, partial(self._call, job))
         if outcome.value is not None and inspect.isawaitable(outcome.value):
             self._hand_to_loop([(job, lambda: outcome.value)])
@@ -238,6 +251,8 @@ class Jobs:
             task.cancel()
         else:
             job.tasks.append(task)
+        while self._must_wait(job):
+            await asyncio.sleep(STOP_CHECK)
         return await call_async(function)
 
     def _end_task(self, job: Job, task: "asyncio.Task[Outcome]") -> None:

@@ -4,7 +4,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple, TypeVar
 
 from . import _json, _rules
 from ._errors import AqueductError, OutcomeUnknown
@@ -22,6 +22,8 @@ REQUESTS_MAX = 16
 # A renewal without an answer is followed by another after this time. After an outage, a new leader
 # waits only five seconds for one.
 RENEWAL_REPEAT = 1.0
+# A shorter time without a look at the clocks is no freeze, however short the leases are.
+FREEZE_MIN = 2.0
 
 
 class Verdict(NamedTuple):
@@ -84,7 +86,11 @@ class Leases:
         self._began: dict[str, float] = {}
         # The tokens that have no verdict yet, and those whose lease has ended.
         self._undecided: dict[str, OnLoss | None] = {}
-        self._lost: set[str] = set()
+        self._lost: dict[str, _rules.Interruption] = {}
+        # The number of freezes before the request that has last given or renewed each lease.
+        self._confirmed: dict[str, int] = {}
+        self._freezes = 0
+        self._awake_at = (time.monotonic(), time.time())
         # The tokens that wait for the next request of each verdict that has one under way.
         self._decided: dict[Verdict, list[str]] = {}
         self._then: dict[str, Callable[[], None]] = {}
@@ -110,11 +116,39 @@ class Leases:
             self.lease_ms = lease_ms
             self._changed.set()
 
-    def add(self, token: str, seq: int, on_loss: OnLoss | None) -> None:
-        """Renews a lease from now on. `on_loss` is told if that is refused before the verdict."""
+    def freezes(self) -> int:
+        """How often the process has stood still for so long that a lease may have ended.
+
+        The renewals call this too, so only a freeze leaves a long time between two calls.
+        """
+        with self._lock:
+            former = self._awake_at
+            # Only the wall clock goes on while a machine is suspended.
+            now = self._awake_at = (time.monotonic(), time.time())
+            if max(now[0] - former[0], now[1] - former[1]) > max(self.lease_ms / 2000, FREEZE_MIN):
+                self._freezes += 1
+            return self._freezes
+
+    def add(self, token: str, seq: int, on_loss: OnLoss | None, freezes: int = 0) -> None:
+        """Renews a lease from now on. `on_loss` is told if that is refused before the verdict.
+
+        `freezes` is their number before the pull.
+        """
         with self._lock:
             self._seqs[token] = seq
             self._undecided[token] = on_loss
+            self._confirmed[token] = freezes
+
+    def before_start(self, token: str) -> Literal["start", "wait"] | _rules.Interruption:
+        """Whether a job starts, or why it never does. After a freeze, it waits for a renewal."""
+        if loss := self._lost.get(token):
+            return loss
+        if self._confirmed.get(token) == self.freezes():
+            return "start"
+        if self._stopped_at() is not None:
+            return "stop"
+        self._changed.set()
+        return "wait"
 
     def begin(self, token: str) -> None:
         """Notes that the event's job starts."""
@@ -206,7 +240,8 @@ class Leases:
                 del self._seqs[token]
                 self._began.pop(token, None)
                 self._undecided.pop(token, None)
-            self._lost.difference_update(tokens)
+                self._lost.pop(token, None)
+                del self._confirmed[token]
 
     def close(self) -> None:
         self._closed.set()
@@ -238,6 +273,7 @@ class Leases:
         try:
             while not self._closed.is_set():
                 self._changed.wait(self._renewal_interval(self.lease_ms / 1000))
+                self.freezes()
                 if self._seqs and not self._closed.is_set():
                     # The next pull may be late, as when a large answer comes over a slow link.
                     self.send_soon(ACK, self.take_acks())
@@ -260,6 +296,7 @@ class Leases:
             return answered.is_set() or self._closed.is_set()
 
         renewal = {"lease_ms": self.lease_ms, "consumer": self._worker}
+        freezes = self.freezes()
         with self._lock:
             tokens = [token for token in self._seqs if token not in self._lost]
         is_complete = True
@@ -281,6 +318,10 @@ class Leases:
                     is_complete = False
                 elif decision != "keep":
                     self._lose(token, decision, error)
+            with self._lock:
+                for token in tokens[at : at + TOKENS_MAX]:
+                    if token in self._confirmed and token not in errors:
+                        self._confirmed[token] = freezes
         if is_complete:
             answered.set()
 
@@ -305,7 +346,7 @@ class Leases:
         with self._lock:
             if token not in self._undecided:
                 return
-            self._lost.add(token)
+            self._lost[token] = loss
             seq = self._seqs[token]
             on_loss = self._undecided[token]
         if on_loss:

@@ -124,6 +124,7 @@ class Source:
             self._qos_read = math.inf  # one read at a time, or an older answer could come last
             Blocking().spawn(self._read_qos())
         self.leases.set_length(self._lease_ms)
+        freezes = self.leases.freezes()
         id = os.urandom(16).hex()
         answer = None
         may_have_leased = False
@@ -147,7 +148,7 @@ class Source:
         if answer and (queue := answer.get("queue")) and self._looks_for_results():
             self._no_results_through = queue["last_seq"]
             self.found_results = f"{self.channel}.results" if queue["keeps_results"] else None
-        self._hold(answer["deliveries"] if answer else [])
+        self._hold(answer["deliveries"] if answer else [], freezes)
 
     def _looks_for_results(self) -> bool:
         return self.proxy == QUEUE_PROXY and not (self.results or self.found_results)
@@ -203,7 +204,7 @@ class Source:
         request.headers = f"{JSON}Prefer: body-once{look}\r\n"
         return request
 
-    def _hold(self, deliveries: list[Any]) -> None:
+    def _hold(self, deliveries: list[Any], freezes: int) -> None:
         interrupt = self._worker.interrupt
         for pulled in deliveries:
             outbox = Outbox(self._worker.json_default)
@@ -211,7 +212,8 @@ class Source:
             handler = self._routes.get(delivery.type)
             job = Job(self, pulled["token"], delivery, outbox, handler, bool(pulled.get("suspect")))
             outbox.on_progress = partial(self._progress, job.name())
-            self.leases.add(job.token, delivery.seq, partial(interrupt, job) if interrupt else None)
+            on_loss = partial(interrupt, job) if interrupt else None
+            self.leases.add(job.token, delivery.seq, on_loss, freezes)
             self.held.append(job)
 
     def _progress(self, job: JobName, value: object) -> None:
