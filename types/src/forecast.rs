@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::digits::grouped;
 use super::{Name, Rejection};
 
 /// What is lost or stopped.
@@ -70,9 +71,11 @@ impl ExpectedLoss {
             _ => ("drops", "event", "pending in"),
         };
         let bound = if exact { "" } else { "up to " };
-        let part = if events < of_all { format!("{events} of the ") } else { String::new() };
+        let part =
+            if events < of_all { format!("{} of the ", grouped(events)) } else { String::new() };
         let all = of_all.max(events);
         let plural = if all == 1 { "" } else { "s" };
+        let all = grouped(all);
         let owner = proxy.map(|name| format!("proxy '{name}' of ")).unwrap_or_default();
         let message = format!(
             "this {verb} {bound}{part}{all} {noun}{plural} {relation} {owner}channel '{channel}'"
@@ -130,4 +133,16 @@ pub struct Forecast {
     pub warnings: Vec<ForecastWarning>,
     /// The index of the first change that would be refused, and the reason.
     pub refusal: Option<(usize, Rejection)>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loss_groups_the_digits_of_its_counts() {
+        let place = (&Name::default_channel(), None);
+        let loss = ExpectedLoss::of_events(LossKind::History, place, (1200, 1_000_000), true, 0);
+        assert!(loss.message.contains("1,200 of the 1,000,000 events"), "{}", loss.message);
+    }
 }

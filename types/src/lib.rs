@@ -19,6 +19,7 @@ mod cloud_event;
 mod content_hash;
 mod dedup_key;
 mod delay;
+mod digits;
 mod effective_qos;
 mod event;
 mod event_type;
@@ -120,6 +121,7 @@ pub mod unstable {
     pub use crate::cloud_event::data::Data as CloudData;
     pub use crate::cloud_event::json::split_cloud_event;
     pub use crate::content_hash::{ContentHash, FIRST_ACCEPTED};
+    pub use crate::digits::grouped;
     pub use crate::json_size::JsonSize;
     pub use crate::named_job::{JOB_ATTRIBUTE, read_job};
     pub use crate::node_trouble::NodeTrouble;

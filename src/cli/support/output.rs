@@ -8,6 +8,8 @@ use clap::ValueEnum;
 use comfy_table::presets;
 use serde::Serialize;
 
+pub use crate::types::unstable::grouped as count;
+
 /// How results are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -234,19 +236,6 @@ pub fn millis(times: &[u64]) -> String {
 /// Stands for a figure that was last known so many seconds ago, where 0 gives no time.
 pub fn unknown_for(seconds: u64) -> String {
     if seconds == 0 { "unknown".into() } else { format!("unknown for {seconds} s") }
-}
-
-/// Formats a count with thousands separators.
-pub fn count(n: u64) -> String {
-    let digits = n.to_string();
-    let mut grouped = String::new();
-    for (i, c) in digits.chars().enumerate() {
-        if i > 0 && (digits.len() - i).is_multiple_of(3) {
-            grouped.push(',');
-        }
-        grouped.push(c);
-    }
-    grouped
 }
 
 /// A number of events, as in `1 event` or `1,234 events`.

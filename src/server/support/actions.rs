@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use super::reports::{DroppedEvents, forecast_one};
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
+use crate::types::unstable::grouped;
 use crate::types::{
     BridgeUpdate, Cause, Direction, ExpectedLoss, Forecast, ForecastWarning, LossKind, Name,
     ProxyActivity, QosValues, QuotaSpec, Rejection, Seq, Side, Start, TypePattern,
@@ -226,8 +227,8 @@ pub async fn purge<'a>(
     (action.preview.through, action.preview.subject) = (Some(through), None);
     let Preview { forecast, question, .. } = &mut action.preview;
     let count = match forecast.losses.first() {
-        Some(loss) if loss.exact => loss.events.unwrap_or(0).to_string(),
-        Some(loss) => format!("up to {}", loss.events.unwrap_or(0)),
+        Some(loss) if loss.exact => grouped(loss.events.unwrap_or(0)),
+        Some(loss) => format!("up to {}", grouped(loss.events.unwrap_or(0))),
         None => "0".into(),
     };
     *question = format!(
@@ -251,7 +252,8 @@ fn unfinished_jobs(activity: &ProxyActivity, has_filter: bool) -> Option<Forecas
         (activity.delayed, "delayed"),
     ];
     let counts = counts.into_iter().filter(|(count, _)| *count > 0);
-    let listed = Vec::from_iter(counts.map(|(count, state)| format!("{count} {state}"))).join(", ");
+    let counts = counts.map(|(count, state)| format!("{} {state}", grouped(count)));
+    let listed = Vec::from_iter(counts).join(", ");
     let message = format!("the pending events include these jobs: {listed}");
     let which = if has_filter { "those that pass its filter" } else { "them like the others" };
     let hint = &format!("a purge ends {which}, although a worker may go on with its job");

@@ -2,6 +2,7 @@
 
 use super::{Comparison, NewSelection, is_stricter};
 use crate::machine::{Channel, Machine, Proxy, is_of_bridge};
+use crate::types::unstable::grouped;
 use crate::types::{
     EventType, ExpectedLoss, ForecastWarning, LossKind, OnFilterError, Outcome, ProxyId, Seq,
     Subscription, Timestamp, advice,
@@ -111,6 +112,7 @@ impl Comparison<'_> {
 
     fn warn_of_repeats(&mut self, is: Consumer, events: u64, step: usize) {
         if events > 0 {
+            let events = grouped(events);
             let message = format!(
                 "this adds {events} earlier events to those pending for proxy '{}' of channel '{}': jobs \
                  among them that were finished, cancelled or purged run again",

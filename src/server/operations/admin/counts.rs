@@ -7,6 +7,7 @@ use super::repair::rest_of_purge;
 use super::scan::{Candidates, Criteria};
 use crate::core::filter::Selector;
 use crate::core::machine::NewSelection;
+use crate::types::unstable::grouped;
 use crate::types::{ExpectedLoss, Forecast, ForecastWarning, LossKind, Name, Rejection};
 use crate::wire::admin::PurgeCursor;
 
@@ -45,6 +46,7 @@ impl AdminContext {
         let loss = ExpectedLoss::of_events(LossKind::Pending, place, (events, pending), exact, 0);
         forecast.losses = Vec::from_iter((events > 0).then_some(loss));
         if let errors @ 1.. = count.filter_errors + count.unreadable {
+            let errors = grouped(errors);
             let message =
                 format!("the filter cannot judge {errors} of the pending events, which stay");
             forecast.warnings.push(ForecastWarning::new(message, "", 0));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::find_letters;
 use crate::client::{AdminClient, AdminError};
 use crate::transport::Network;
+use crate::types::unstable::grouped;
 use crate::types::{ChannelQos, Code, Name, ProxyQos, QosKey, Side, advice};
 use crate::wire::admin::DeadLetterFilter;
 
@@ -76,7 +77,8 @@ fn excess(
 ) -> Option<(String, String)> {
     let lost = (pending + events).saturating_sub(limit).min(events);
     let message = format!(
-        "the replay makes {whose} discard up to {lost} of its events, because {key} is {limit}"
+        "the replay makes {whose} discard up to {} of its events, because {key} is {limit}",
+        grouped(lost)
     );
     (limit > 0 && lost > 0)
         .then(|| (message, "raise that limit first, or replay fewer letters".into()))
