@@ -12,7 +12,7 @@ use crate::server::reports::PropertyList;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output, values};
 use crate::types::{
-    self, ExpectedLoss, Forecast, Level, PropertyValue, PropertyValues, QosKey, QosSource,
+    self, Domain, ExpectedLoss, Forecast, Level, PropertyValue, PropertyValues, QosKey, QosSource,
     QosValues,
 };
 use crate::wire::admin::{Answer, Cut, QosFault, QosSpec, QosValidation};
@@ -145,7 +145,13 @@ pub fn values(properties: &[PropertyValues]) -> String {
             let key = QosKey::REDELIVERY_DELAY;
             let is_unset = (line.property, from) == (key, QosSource::Default)
                 && *value == PropertyValue::of(key, key.resolve(&[]));
-            if is_unset { "unset".into() } else { value.to_string() }
+            if is_unset {
+                "unset".into()
+            } else if from == QosSource::Default && is_lifted(line.property, value) {
+                "no limit".into()
+            } else {
+                value.to_string()
+            }
         };
         table.add_row(vec![
             line.property.to_string(),
@@ -161,6 +167,13 @@ pub fn values(properties: &[PropertyValues]) -> String {
         ]);
     }
     table.to_string()
+}
+
+/// Whether this is the default of a limit of the history that another one has lifted.
+fn is_lifted(key: QosKey, value: &PropertyValue) -> bool {
+    let Domain::Number { max, .. } = key.definition().domain else { return false };
+    [QosKey::HISTORY_EVENTS, QosKey::HISTORY_BYTES].contains(&key)
+        && *value == PropertyValue::Number(max)
 }
 
 fn changed(Changed { answer, cut }: &Changed, changes: &[QosEntry]) -> String {
@@ -214,6 +227,15 @@ mod tests {
         let change = QosEntry::parse(QosKey::RATE_LIMIT, "inherit").unwrap();
         let shown: Vec<_> = QosKey::all().filter(|key| affects(&change, *key)).collect();
         assert_eq!(shown, [QosKey::RATE_LIMIT, QosKey::RATE_LIMIT_PERIOD]);
+    }
+
+    #[test]
+    fn a_lifted_limit_of_the_history_is_shown_as_no_limit() {
+        let shown = |qos: &types::Qos| {
+            values(&[PropertyValues::new(QosKey::HISTORY_BYTES, &[(QosSource::Channel, qos)])])
+        };
+        assert!(shown(&types::Qos::from([(QosKey::HISTORY_EVENTS, 7)])).contains("no limit"));
+        assert!(!shown(&types::Qos::default()).contains("no limit"));
     }
 
     #[test]
