@@ -9,7 +9,8 @@ use futures::FutureExt;
 
 use super::existing::{self, Existing};
 use super::losses::Review;
-use crate::args::{Common, RoleChoice, User, UserRights};
+use crate::args::{Common, Format, RoleChoice, User, UserRights};
+use crate::client::AdminError;
 use crate::server::actions;
 use crate::support::exit::{Exit, Failure};
 use crate::support::new_token::{Holder, NewToken};
@@ -144,16 +145,28 @@ async fn rotate(
     validity: Option<Validity>,
 ) -> Result<Exit, Failure> {
     let overlap = connect::seconds("--overlap", overlap)?;
+    let admin = connect::admin(common)?;
+    let mut had_token = true;
+    // Only the text speaks of the old token, and the rotation itself refuses a caller without the right.
+    if common.output == Format::Table {
+        match admin.users().await {
+            Ok(answer) => {
+                had_token = !answer.value.users.iter().any(|old| old.name == *name && old.no_token);
+            }
+            Err(AdminError::Refused(why)) if why.code == Code::NotAllowed => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let describe = |user: &UserReport| show::rotation(user, had_token, overlap);
     if validity == Some(Validity::NoToken) {
-        let answer = connect::admin(common)?.remove_user_token(name, overlap).await?;
-        output::result(common.output, &answer, |answer| show::rotation(&answer.value, overlap));
+        let answer = admin.remove_user_token(name, overlap).await?;
+        output::result(common.output, &answer, |answer| describe(&answer.value));
         return Ok(Exit::Ok);
     }
-    let (admin, token) =
-        (connect::admin(common)?, NewToken::generate(&Holder::USER, name, token_out)?);
+    let token = NewToken::generate(&Holder::USER, name, token_out)?;
     let request =
         admin.rotate_user_with_validity(name, overlap, token.digest, validity).boxed_local();
-    token.register(common.output, request, &|user| show::rotation(user, overlap)).await
+    token.register(common.output, request, &describe).await
 }
 
 async fn set(review: Review<'_>, name: &Name, flags: &UserRights) -> Result<(), Failure> {
@@ -180,8 +193,9 @@ async fn remove(review: Review<'_>, name: &Name) -> Result<(), Failure> {
         eprintln!("{}", show::sentence(&find(common, name).await?.value));
     }
     let Some(answer) = review.run(action).await? else { return Ok(()) };
-    output::result(common.output, &answer, |_| {
-        format!("removed {name} and revoked its token; the proxies that it created stay")
+    output::result(common.output, &answer, |answer| {
+        let token = if answer.value.no_token { "" } else { " and revoked its token" };
+        format!("removed {name}{token}; the proxies that it created stay")
     });
     Ok(())
 }

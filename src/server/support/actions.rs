@@ -417,7 +417,7 @@ pub async fn change_user<'a>(
 
 pub async fn remove_user<'a>(admin: &'a Admin, name: &'a Name) -> Prepared<'a, Answer<UserReport>> {
     let request = Request::RemoveUser { name: name.clone() };
-    let question = format!("Remove user '{name}', revoke its token, and close its connections?");
+    let question = format!("Remove user '{name}', end its access, and close its connections?");
     prepare(admin, request, question, admin.remove_user(name).boxed())
         .await
         .map(Action::always_asked)

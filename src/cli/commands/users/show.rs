@@ -104,12 +104,16 @@ pub fn addition(user: &UserReport) -> String {
 }
 
 /// What a rotation has done.
-pub fn rotation(user: &UserReport, overlap: Duration) -> String {
+pub fn rotation(user: &UserReport, had_token: bool, overlap: Duration) -> String {
     let new = match user.expires_ms {
         Some(end) => format!("a new token, which expires at {}", date(end)),
+        None if user.no_token && !had_token => "no token, as before".into(),
         None if user.no_token => "no token now".into(),
         None => "a new token".into(),
     };
+    if !had_token {
+        return format!("{} has {new}.", user.name);
+    }
     let old = overlap_end(user).map_or("no longer works".into(), |end| {
         // An old token that expires sooner has less than the overlap.
         format!("works for {} more at most, until {end}", humantime::format_duration(overlap))
@@ -147,4 +151,21 @@ fn token_end(user: &UserReport) -> Option<String> {
 pub fn date(ms: u64) -> String {
     let time = rfc3339(ms.saturating_mul(1000));
     format!("{}Z", time.split('.').next().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{Name, Timestamp, TokenDigest, User};
+
+    #[test]
+    fn a_rotation_speaks_of_an_old_token_only_if_there_was_one() {
+        let digest = TokenDigest::of_new_user([1; 32]).1;
+        let user = User::new(Name::new("ann").unwrap(), Rights::default(), digest);
+        let mut user = UserReport::new(&user, Timestamp(0));
+        assert!(rotation(&user, true, Duration::ZERO).ends_with("The old one no longer works."));
+        assert_eq!(rotation(&user, false, Duration::ZERO), "ann has a new token.");
+        user.no_token = true;
+        assert_eq!(rotation(&user, false, Duration::ZERO), "ann has no token, as before.");
+    }
 }
