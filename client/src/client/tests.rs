@@ -380,6 +380,7 @@ async fn connecting_says_why_it_fails() {
     let refused = connect(nobody).await.err().unwrap();
     assert_eq!(refused.code, Code::NoLeader);
     assert!(refused.message.contains("nobody:1"), "{refused}");
+    assert!(refused.message.starts_with("no leader was reached in time; the last"), "{refused}");
 }
 
 #[tokio::test]

@@ -34,7 +34,7 @@ pub enum WireError {
     Magic,
     /// The two sides have no protocol version in common.
     #[error(
-        "the peer speaks protocol versions {min} to {max}, this build {ours_min} to {ours_max}"
+        "the caller speaks protocol versions {min} to {max}, and the node that it has called {ours_min} to {ours_max}"
     )]
     Version { min: u16, max: u16, ours_min: u16, ours_max: u16 },
     /// The event at `position` extends beyond the end of its block.

@@ -537,7 +537,7 @@ impl Conversation {
     fn give_up_openings(&mut self, now: Duration) {
         if self.connect_by.is_some_and(|by| by <= now) {
             self.connect_by = None;
-            self.end(self.no_answer("there is no connection"));
+            self.end(self.no_answer(""));
         }
         let due: Vec<Key> =
             self.openings.iter().filter(|(_, by)| **by <= now).map(|(&key, _)| key).collect();
@@ -545,8 +545,8 @@ impl Conversation {
             self.opened(key);
             let refused = self.lane_refusals.remove(&key).map(|(_, refusal)| refusal);
             let refused = refused.or_else(|| self.consumers.get(&key)?.refusal().cloned());
-            let refusal =
-                refused.unwrap_or_else(|| self.no_answer("so the lane or consumer was not opened"));
+            let refusal = refused
+                .unwrap_or_else(|| self.no_answer(", so the lane or consumer was not opened"));
             if let Some(lane) = self.lanes.get_mut(&key) {
                 lane.fail(refusal.clone());
             }
@@ -557,11 +557,11 @@ impl Conversation {
     }
 
     /// The error for a missed deadline. A limit or a hold that kept the client out comes first, as the cause.
-    fn no_answer(&self, what: &str) -> Rejection {
+    fn no_answer(&self, consequence: &str) -> Rejection {
         let (mut message, hint) = match &self.limit_refusal {
             Some(refusal) => (refusal.message.clone(), refusal.hint.as_str()),
             None => (
-                format!("no leader was reached in time, {what}"),
+                format!("no leader was reached in time{consequence}"),
                 "check the addresses, and the cluster's status",
             ),
         };

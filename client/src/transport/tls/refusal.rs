@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rustls::{CertificateError, Error, OtherError};
 
-use super::{Certificate, Trust, algorithm, date};
+use super::{Certificate, Trust, algorithm, date, provider};
 use crate::transport::TlsError;
 use crate::transport::tls_error::Cause;
 use crate::types::advice;
@@ -72,12 +72,11 @@ pub(super) fn blame_key<'a>(error: Error, signers: impl Iterator<Item = Certific
 /// unknown CA.
 pub fn describe(error: &CertificateError, whose: &str, trust: &Trust, ca_advice: &str) -> TlsError {
     use CertificateError as E;
+    if has_other_issuer(error) {
+        let message = format!("{whose} is not issued by a CA that {} has", trust.source);
+        return TlsError::new(message, ca_advice).caused_by(Cause::UnknownIssuer);
+    }
     let (problem, hint) = match error {
-        // A CA of the same name with another key gives a bad signature.
-        E::UnknownIssuer | E::BadSignature => {
-            let message = format!("{whose} is not issued by a CA that {} has", trust.source);
-            return TlsError::new(message, ca_advice).caused_by(Cause::UnknownIssuer);
-        }
         E::ExpiredContext { not_after, .. } => (
             format!("expired at {}", date(not_after.as_secs())),
             "renew it and its intermediate certificates, or correct this machine's clock",
@@ -128,6 +127,21 @@ pub fn describe(error: &CertificateError, whose: &str, trust: &Trust, ca_advice:
         other => (format!("is not accepted: {other}"), ISSUE_AGAIN),
     };
     TlsError::new(format!("{whose} {problem}"), hint)
+}
+
+/// A CA of the same name with another key gives a bad signature, or one that its kind of key does not make.
+fn has_other_issuer(error: &CertificateError) -> bool {
+    match error {
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => true,
+        CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
+            public_key_algorithm_id: key,
+            ..
+        } => {
+            let supported = provider().signature_verification_algorithms.all;
+            supported.iter().any(|known| known.public_key_alg_id()[..] == key[..])
+        }
+        _ => false,
+    }
 }
 
 fn listed(names: &[String]) -> String {

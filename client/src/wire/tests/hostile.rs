@@ -51,6 +51,7 @@ fn a_stranger_is_told_what_does_not_fit() {
     // Another version's hello need not parse beyond the versions.
     let newer = decode(b"AQDT\x63\0\x64\0\xff\xff\xff".to_vec()).unwrap_err();
     assert!(matches!(newer, WireError::Version { min: 99, max: 100, .. }));
+    assert!(newer.to_string().starts_with("the caller speaks protocol versions 99 to 100"));
     assert_eq!(Rejection::from(newer).code, Code::VersionMismatch);
 
     let hello = Hello { version_max: 99, ..Hello::new(Service::Data, "") };

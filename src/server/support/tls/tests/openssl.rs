@@ -160,11 +160,13 @@ fn a_client_names_what_a_node_would_not_start_with() {
     openssl.run("ecparam -genkey -name prime256v1 -out node.key");
     let pem = |name| Pem::read("the file", &openssl.0.path().join(name)).unwrap();
     let trust = Trust::of(&pem("ca.pem")).unwrap();
-    for (extensions, words) in [
-        ("basicConstraints=CA:TRUE", "it is the certificate of a CA"),
-        ("certificatePolicies=critical,1.2.3", "it has a critical extension"),
+    openssl.run("req -x509 -newkey ed25519 -nodes -subj /CN=ca -keyout other.key -out other.pem");
+    for (ca, extensions, words) in [
+        ("ca", "basicConstraints=CA:TRUE", "it is the certificate of a CA"),
+        ("ca", "certificatePolicies=critical,1.2.3", "it has a critical extension"),
+        ("other", SAN, "it is not issued by a CA"),
     ] {
-        openssl.issue("node", "ca", extensions);
+        openssl.issue("node", ca, extensions);
         let chain = pem("node.pem").certificates().unwrap();
         let verdict = trust.verify_chain(&chain[0], &[], rustls::pki_types::UnixTime::now());
         let Err(rustls::Error::InvalidCertificate(why)) = verdict else { panic!("{verdict:?}") };
