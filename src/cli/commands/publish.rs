@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use base64::prelude::*;
 use futures::FutureExt;
-use futures::future::{Fuse, FusedFuture};
+use futures::future::{Fuse, FusedFuture, OptionFuture};
 
 use self::erasures::Erasures;
 use self::form::EventFormat;
@@ -65,19 +65,24 @@ pub async fn run(common: &Common, flags: &Publish) -> Result<Exit, Failure> {
     let mut report = Report::new(common.output, flags.quiet, &publisher);
     report.is_rescue = flags.rescued;
     report.has_rescue_lane = opener.rescue_lane(&source).is_some();
-    let pumped = async {
+    let is_fenced = |erasures: &Erasures| report.has_rescue_lane && erasures.fences(&flags.channel);
+    let unfenced = opener.erasures.as_ref().filter(|erasures| !is_fenced(erasures));
+    let pumping = async {
         while !pump_all(&publisher, &mut source, &mut report, &mut waiting).await? {
             publisher = opener.open(&mut source, &mut waiting).await?;
             report.lane = publisher.lane();
         }
-        Ok(())
+        Ok::<_, Failure>(())
     };
-    let mut pumped = pumped.await.map_err(|failure| match flags.file {
-        Some(_) => as_usage(failure),
-        None => failure,
-    });
+    let mut pumped = tokio::select! { biased;
+        Some(failure) = OptionFuture::from(unfenced.map(Erasures::watch)) => Err(failure),
+        pumped = pumping => pumped.map_err(|failure| match flags.file {
+            Some(_) => as_usage(failure),
+            None => failure,
+        }),
+    };
     if let Some(erasures) = &opener.erasures {
-        if !(report.has_rescue_lane && erasures.fences(&flags.channel)) {
+        if unfenced.is_some() {
             pumped = erasures.check_unfenced().await.and(pumped);
         } else if pumped.is_err() || report.has_failures() {
             // An erasure may be the cause.

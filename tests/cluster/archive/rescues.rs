@@ -119,6 +119,18 @@ async fn an_erasure_stops_a_rescue_that_is_under_way() {
     };
     tokio::join!(rescue(&live, &saved, "billing", "has had an erasure"), erase);
     ledger(&live, "orders", "billing", json!({"pending": 1})).await;
+
+    // No erasure fences a lane that the user has named.
+    publish(&live, "orders", [json!({"partitionkey": "dan"})]).await;
+    let saved = save(&live, "all").await;
+    run(&live, "proxy purge orders billing --yes").await;
+    run(&live, "qos set orders max_queue_length=1").await;
+    let erase = async {
+        until(&live, "proxy show orders billing", json!({"pending": 1})).await;
+        run(&live, "events erase orders --key dan --yes").await;
+    };
+    let on_own_lane = "billing --lane own --timeout forever";
+    tokio::join!(rescue(&live, &saved, on_own_lane, "began during this run"), erase);
 }
 
 #[tokio::test]

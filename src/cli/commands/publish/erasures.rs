@@ -1,6 +1,7 @@
 //! Keeps `pub --rescued` from bringing back events that the cluster has erased, and the saved copy has not.
 
 use super::saved::Saved;
+use super::waiting::TICK;
 use crate::args::{Common, Publish};
 use crate::client::AdminError;
 use crate::support::connect::{self, Admin};
@@ -44,14 +45,24 @@ impl Erasures {
 
     /// The same at the end of a run into a lane that no erasure fences.
     pub async fn check_unfenced(&self) -> Result<(), Failure> {
-        if !self.differ().await? {
-            return Ok(());
+        if self.differ().await? { Err(self.during_run()) } else { Ok(()) }
+    }
+
+    /// Completes when such a run must stop.
+    pub async fn watch(&self) -> Failure {
+        // The run reports an outage itself.
+        while !self.differ().await.unwrap_or(false) {
+            tokio::time::sleep(TICK).await;
         }
+        self.during_run()
+    }
+
+    fn during_run(&self) -> Failure {
         let message = format!(
             "an erasure in channel '{}' began during this run, which may have brought its events back",
             self.channel
         );
-        Err(failure(message).hint("repeat that erasure in the channel that has got them"))
+        failure(message).hint("repeat that erasure in the channel that has got them")
     }
 
     /// Whether an erasure fences the lane of a rescue in this channel.
