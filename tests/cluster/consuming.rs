@@ -99,6 +99,27 @@ async fn a_blocked_consumer_keeps_its_leases_and_gives_them_back_at_a_signal() {
     }
 }
 
+#[tokio::test]
+async fn a_consumer_under_nohup_outlasts_a_hangup() {
+    let cluster = cluster(1, &[]).await;
+    ask(&cluster, "pub default --count 1").await;
+    let plain = cluster.command(&words("sub default --from all --max 2 -o jsonl"));
+    let plain = plain.as_std();
+    let mut command = tokio::process::Command::new("nohup");
+    command.arg(plain.get_program()).args(plain.get_args()).stdin(Stdio::null());
+    command.envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("start");
+    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    let mut next = async || {
+        tokio::time::timeout(SOON, lines.next_line()).await.expect("a line in time").expect("read")
+    };
+    assert!(next().await.is_some());
+    let pid = child.id().and_then(|pid| Pid::from_raw(pid as i32)).expect("it runs");
+    kill_process(pid, Signal::HUP).expect("send the signal");
+    ask(&cluster, "pub default --count 1").await;
+    assert!(next().await.is_some(), "the signal has stopped it");
+}
+
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn events_that_could_not_be_written_cost_no_attempt() {

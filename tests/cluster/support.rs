@@ -24,7 +24,22 @@ pub const CLUSTER_TOKEN: &str = "the-cluster-token-of-the-tests";
 
 /// The program under test.
 pub fn binary() -> &'static Path {
+    let_children_take_hangups();
     Path::new(env!("CARGO_BIN_EXE_aqueduct"))
+}
+
+/// If the tests run under `nohup`, replaces "ignore SIGHUP", which a child inherits, by a handler that
+/// does nothing, which it does not.
+pub fn let_children_take_hangups() {
+    extern "C" fn nothing(_: libc::c_int) {}
+    static ONCE: std::sync::Once = std::sync::Once::new();
+    // SAFETY: the handler does nothing.
+    ONCE.call_once(|| unsafe {
+        let before = libc::signal(libc::SIGHUP, nothing as *const () as libc::sighandler_t);
+        if before != libc::SIG_IGN {
+            libc::signal(libc::SIGHUP, before);
+        }
+    });
 }
 
 /// The worker threads of a node: `TOKIO_WORKER_THREADS`, or as many as it has on eight processors. On

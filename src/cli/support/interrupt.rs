@@ -16,13 +16,24 @@ const SIGNALS: &[SignalKind] =
 /// A service takes SIGHUP as a request to read its files again.
 const SIGNALS_OF_SERVICE: &[SignalKind] = &[SignalKind::interrupt(), SignalKind::terminate()];
 
+/// The signals that stop a command. Under `nohup`, SIGHUP is ignored, and must stay so.
+fn signals_of_command() -> &'static [SignalKind] {
+    // SAFETY: zeros are a valid `sigaction`, and without a new action the call only reads.
+    let is_ignored = unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &mut action);
+        action.sa_sigaction == libc::SIG_IGN
+    };
+    if is_ignored { SIGNALS_OF_SERVICE } else { SIGNALS }
+}
+
 /// Listens for signals. None that arrives after its creation is missed.
 pub struct Interrupts(Vec<Signal>);
 
 impl Interrupts {
     /// Installs the signal handlers.
     pub fn catch() -> Result<Interrupts, Failure> {
-        Interrupts::of(SIGNALS)
+        Interrupts::of(signals_of_command())
     }
 
     /// Installs handlers for these signals only.
@@ -59,7 +70,7 @@ impl Shutdown {
 
     /// Like [`Shutdown::catch`], for a command that may work on for this long before it cleans up.
     pub fn catch_for_work(work: Duration) -> Result<Shutdown, Failure> {
-        Shutdown::at(SIGNALS, SHUTDOWN_MAX + work)
+        Shutdown::at(signals_of_command(), SHUTDOWN_MAX + work)
     }
 
     /// Like [`Shutdown::catch`], but leaves SIGHUP to the caller.

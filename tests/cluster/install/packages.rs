@@ -39,15 +39,8 @@ fn read(path: impl AsRef<Path>) -> String {
 /// A unit's reload sends SIGHUP, with no program but the shell: `/bin/kill` is in a package of its own.
 async fn check_reload(unit: &str) {
     let script = unit.lines().find_map(|line| line.strip_prefix("ExecReload=/bin/sh -c "));
-    let mut sleep = Command::new("sleep");
-    // SAFETY: only a system call. Under `nohup`, the child would inherit that the signal is ignored.
-    unsafe {
-        sleep.pre_exec(|| {
-            libc::signal(libc::SIGHUP, libc::SIG_DFL);
-            Ok(())
-        })
-    };
-    let mut main = sleep.arg("60").kill_on_drop(true).spawn().unwrap();
+    crate::support::let_children_take_hangups();
+    let mut main = Command::new("sleep").arg("60").kill_on_drop(true).spawn().unwrap();
     let script = script.expect(unit).replace("${MAINPID}", &main.id().unwrap().to_string());
     let mut shell = Command::new("/bin/sh");
     stdout(shell.args(["-c", script.trim_matches('\'')]).env("PATH", "/nonexistent")).await;
