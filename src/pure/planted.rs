@@ -12,16 +12,12 @@ macro_rules! bugs {
     ($($bug:ident, $name:literal, $shows:expr, $mistake:literal, $caught:literal;)*) => {
         /// A planted bug: what its author got wrong, and what should find it.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[allow(clippy::manual_non_exhaustive, reason = "the hidden variant is a retired bug")]
         pub enum Bug {
             $(
                 #[doc = $mistake]
                 #[doc = concat!(" Found by: ", $caught, ".")]
                 $bug,
             )*
-            /// No longer planted, and not in [`Bug::ALL`]; kept for programs that name it.
-            #[doc(hidden)]
-            SegmentNumberKept,
         }
 
         impl Bug {
@@ -30,22 +26,22 @@ macro_rules! bugs {
 
             /// Its name in `AQUEDUCT_PLANTED`.
             pub const fn name(self) -> &'static str {
-                match self { $(Bug::$bug => $name,)* Bug::SegmentNumberKept => "segment-number-kept" }
+                match self { $(Bug::$bug => $name,)* }
             }
 
             /// What its author got wrong.
             pub const fn mistake(self) -> &'static str {
-                match self { $(Bug::$bug => $mistake,)* Bug::SegmentNumberKept => "" }
+                match self { $(Bug::$bug => $mistake,)* }
             }
 
             /// The property that it violates.
             pub const fn caught_by(self) -> &'static str {
-                match self { $(Bug::$bug => $caught,)* Bug::SegmentNumberKept => "" }
+                match self { $(Bug::$bug => $caught,)* }
             }
 
             /// The kind of check that finds it.
             pub const fn shows(self) -> Shows {
-                match self { $(Bug::$bug => $shows,)* Bug::SegmentNumberKept => Shows::Test("") }
+                match self { $(Bug::$bug => $shows,)* }
             }
         }
     };
