@@ -3,7 +3,7 @@
 use super::model::{Definition, Definitions, Key, Kind};
 use super::plan::Change;
 use super::render::fields;
-use crate::types::Side;
+use crate::types::{Name, Side};
 use crate::wire::admin::{AdminServiceRequest as Request, BridgeChange, ScheduleSpec};
 
 /// The times of a new schedule until it is paused, so that it cannot fire in between.
@@ -53,10 +53,10 @@ pub fn begins(change: &Change) -> bool {
     new_state(change) == Some(true)
 }
 
-/// The admin of a proxy, unless that is the default one, which always exists.
+/// The admin of a proxy.
 pub fn admin_of(change: &Change) -> Option<Key> {
-    let name = change.new.as_ref()?.settings()?.admin.as_ref()?;
-    Some(Key::inside(change.key.channel(), Kind::Admin(Side::Consumer), name))
+    let name = change.new.as_ref()?.settings()?.admin.clone().unwrap_or_else(Name::default_admin);
+    Some(Key::inside(change.key.channel(), Kind::Admin(Side::Consumer), &name))
 }
 
 /// The requests that pause or resume.
