@@ -10,12 +10,28 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from conftest import SOON, working
+from conftest import SOON, python, working
 
 from aqueduct_client import Client, Delivery, _leases
 
 ENDED = {"code": "lease_ended", "message": "ended", "hint": "", "retryable": False}
 NO_LEADER = {"code": "no_leader", "message": "none", "hint": "", "retryable": True}
+
+# Its handler lets no other greenlet run until a line comes.
+GEVENT_WORKER = """
+import gevent.monkey
+gevent.monkey.patch_all()
+import os, sys, threading
+from aqueduct_client import Client
+
+def handle(job):
+    print("started")
+    os.read(0, 1)
+    stop.set()
+
+stop = threading.Event()
+Client(sys.argv[1]).work("c", "p", handle, stop=stop)
+"""
 
 
 class Node(BaseHTTPRequestHandler):
@@ -120,3 +136,13 @@ def test_a_stop_gives_back_a_job_that_awaits_its_renewal(freeze: Callable[..., N
         with working(client, "c", "p", lambda job: node.note("run", job.id)):
             node.until("touch a")
         assert set(node.story) == {"touch a", "release a"}
+
+
+def test_under_gevent_a_handler_that_never_yields_keeps_its_lease() -> None:
+    with serving(["a"], lease_ms=600) as node:
+        url = node.url.replace("127.0.0.1", "localhost")
+        with python("-c", GEVENT_WORKER, url) as worker:
+            assert worker.stdout and worker.stdout.readline() == "started\n"
+            node.until("touch a", node.story.count("touch a") + 4)
+            assert (worker.communicate("\n", SOON)[0], worker.returncode) == ("", 0)
+        node.until("ack a")

@@ -3,13 +3,14 @@
 import threading
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import closing, suppress
 from functools import partial
 from typing import Any, Literal, NamedTuple, TypeVar
 
-from . import _json, _rules
+from . import _gevent, _json, _rules
 from ._errors import AqueductError, OutcomeUnknown
 from ._nodes import ATTEMPT_TIMEOUT, Cause, Failure, log
-from ._runtime import complete
+from ._runtime import Blocking, complete
 from ._session import STOP_CHECK, Pin, Request, Session, Unwanted
 from ._threads import Threads, Wakeup
 
@@ -65,6 +66,7 @@ class Leases:
         worker: str,
         lease_ms: int,
         renewal_interval: Callable[[float], float],
+        job_timeout: float,
         pin: Pin,
         stopped_at: Callable[[], float | None],
         on_settled: Callable[[], None],
@@ -102,7 +104,10 @@ class Leases:
         # The node that has got the latest renewal.
         self._asked = 0
         self._renewer = Threads("aqueduct-leases", 1 + REQUESTS_MAX, on_error)
+        self._renewed_at = time.monotonic()
         self._renewer.run(self._renew)
+        if not session.nodes.in_memory:
+            _gevent.start_thread_if_patched(partial(self._renew_beside_greenlets, job_timeout))
 
     def __len__(self) -> int:
         return len(self._seqs)
@@ -278,8 +283,33 @@ class Leases:
                     # The next pull may be late, as when a large answer comes over a slow link.
                     self.send_soon(ACK, self.take_acks())
                     self._renew_until_answered()
+                self._renewed_at = time.monotonic()
         finally:
             self._renewer.close()
+
+    def _renew_beside_greenlets(self, job_timeout: float) -> None:
+        """Renews the leases while a handler computes, until it has done so for `job_timeout`."""
+        session = Session(self._session.nodes, Blocking(), is_workers=True)
+        with closing(session.pool):
+            while not self._closed.is_set():
+                time.sleep(min(self.lease_ms / 12_000, RENEWAL_REPEAT))
+                now = time.monotonic()
+                is_due = now > self._renewed_at + self.lease_ms / 3000
+                if not is_due or now > self._awake_at[0] + job_timeout:
+                    continue
+                tokens = list(self._seqs)
+                with suppress(Failure):  # the next turn asks the next node
+                    for at in range(0, len(tokens), TOKENS_MAX):
+                        request = self._renewal(tokens[at : at + TOKENS_MAX])
+                        complete(session.attempt(request, now + ATTEMPT_TIMEOUT))
+                    self._renewed_at = now
+
+    def _renewal(self, tokens: list[str]) -> Request:
+        options = {"lease_ms": self.lease_ms, "consumer": self._worker}
+        request = self._request("touch", tokens, options)
+        request.is_patient = False  # it takes effect also if its answer is not awaited
+        request.pin = self._pin
+        return request
 
     def _renew_until_answered(self) -> None:
         """Earlier renewals stay open beside the next, because the cluster may only be slow."""
@@ -295,15 +325,12 @@ class Leases:
         def is_unwanted() -> bool:
             return answered.is_set() or self._closed.is_set()
 
-        renewal = {"lease_ms": self.lease_ms, "consumer": self._worker}
         freezes = self.freezes()
         with self._lock:
             tokens = [token for token in self._seqs if token not in self._lost]
         is_complete = True
         for at in range(0, len(tokens), TOKENS_MAX):
-            request = self._request("touch", tokens[at : at + TOKENS_MAX], renewal)
-            request.is_patient = False  # it takes effect also if its answer is not awaited
-            request.pin = self._pin
+            request = self._renewal(tokens[at : at + TOKENS_MAX])
             request.is_unwanted = is_unwanted
             try:
                 answer = complete(self._session.repeat(self._attempts(request), is_unwanted))

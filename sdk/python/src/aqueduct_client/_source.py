@@ -51,6 +51,7 @@ class Shared:
     ensure_results: Callable[[Session], Coroutine[Any, Any, None]] | None
     reporter: Reporter | None
     renewal_interval: Callable[[float], float]
+    job_timeout: float
     interrupt: Callable[[Job, Interruption], None] | None
     wake: Callable[[], None]
     stopped_at: Callable[[], float | None]
@@ -93,6 +94,7 @@ class Source:
             worker.name,
             self._lease_ms,
             worker.renewal_interval,
+            worker.job_timeout,
             self._pin,
             worker.stopped_at,
             worker.wake,

@@ -237,6 +237,7 @@ class Worker:
                 self._options.ensure_results,
                 None if results is None else self._open_results(results),
                 self._renewal_interval,
+                self._timeout,
                 self._interrupt if self._options.interrupt else None,
                 self._changed.set,
                 lambda: self._stopped_at,
