@@ -8,14 +8,12 @@ package aqueduct
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -37,7 +35,8 @@ type Config struct {
 	// TokenFunc returns the current token, in place of Token. It is called as often as TokenFile is read,
 	// and its context ends after ten seconds. The text of its error is not logged, since it may quote a token.
 	TokenFunc func(ctx context.Context) (string, error)
-	// CAFile is the PEM file of a private certificate authority. NewClient reads it once.
+	// CAFile is the PEM file of a private certificate authority. It is read for each new connection.
+	// While it is missing or half written, its former contents count.
 	CAFile string
 	// TLS has further settings for https.
 	TLS *tls.Config
@@ -90,20 +89,9 @@ func NewClient(config Config) (*Client, error) {
 	if c.tokens, err = newTokenSource(c, config); err != nil {
 		return nil, err
 	}
-	secure := or(config.TLS, &tls.Config{}).Clone()
-	secure.NextProtos = nil
-	if secure.ClientSessionCache == nil {
-		secure.ClientSessionCache = tls.NewLRUClientSessionCache(0)
-	}
-	if config.CAFile != "" {
-		pem, err := os.ReadFile(config.CAFile)
-		if err != nil {
-			return nil, fmt.Errorf("aqueduct: CAFile: %w", err)
-		}
-		secure.RootCAs = x509.NewCertPool()
-		if !secure.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("aqueduct: CAFile %s has no certificate in PEM", config.CAFile)
-		}
+	trusted, err := newAuthority(config)
+	if err != nil {
+		return nil, err
 	}
 	for i, text := range strings.Fields(strings.ReplaceAll(strings.Join(config.URLs, " "), ",", " ")) {
 		if !strings.Contains(text, "://") {
@@ -114,8 +102,7 @@ func NewClient(config Config) (*Client, error) {
 			return nil, fmt.Errorf("aqueduct: URL %d must be like http://HOST:7403, without credentials or a query", i+1)
 		}
 		c.nodes = append(c.nodes, &node{url: strings.TrimRight(text, "/"), index: i, transport: &http.Transport{
-			TLSClientConfig:     secure,
-			TLSHandshakeTimeout: patienceMax,
+			DialTLSContext:      trusted.dial,
 			MaxIdleConnsPerHost: 64,
 			IdleConnTimeout:     20 * time.Second,
 			DisableCompression:  true,
