@@ -192,3 +192,19 @@ func TestAHistoryHasEachFailedAttemptAndTheLast(t *testing.T) {
 		return must(r.Erase(r.ctx, r.name, Erasure{Filter: "true", DryRun: true})).Attempts == uint64(len(endings))
 	})
 }
+
+func TestAStatusSaysWhyItsHistoryIsMissing(t *testing.T) {
+	t.Parallel()
+	r := rigOf(t, Config{URLs: []string{mock(t, func(w http.ResponseWriter, r *http.Request) {
+		answer := object{"phase": "failed"}
+		if r.URL.Query().Get("id") == "unread" {
+			answer["history_error"] = "the index is being built"
+		}
+		must(w.Write(jsonOf(answer)))
+	})}})
+	q := &Queue[address]{client: r.Client, name: r.name}
+	for id, why := range map[string]string{"unread": "the index is being built", "read": ""} {
+		status := must(q.Status(r.ctx, Accepted{ID: id}))
+		equal(t, []any{status.Phase, len(status.History), status.HistoryError}, []any{PhaseFailed, 0, why})
+	}
+}

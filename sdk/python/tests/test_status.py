@@ -161,3 +161,14 @@ def test_values_need_a_right_on_the_results(cluster: Cluster, client: Client, na
     with cluster.user(manage=[name], consume=[f"{name}.results"]) as user:
         own = user.queue(name, keep_results="1d")
         assert (own.progress(job), own.result(job)) == (2, 3)
+
+
+def test_a_status_says_why_its_history_is_missing() -> None:
+    client = MemoryClient()
+    queue = client.queue("q")
+    job = queue.enqueue(1)
+    assert queue.status(job).history_error is None
+    answer, why = client._nodes.in_memory, "the index is being built"
+    client._nodes.in_memory = lambda *request: answer(*request) | {"history_error": why}
+    status = queue.status(job)
+    assert (status.phase, status.history, status.history_error) == ("waiting", (), why)

@@ -627,3 +627,14 @@ testIn([MEMORY, CLUSTER], "a history has each failed attempt and the last", asyn
   assert.deepEqual(await historyOf("good"), []);
   await until(async () => (await client.erase(name, { key: "flaky", dryRun: true })).attempts === 3);
 });
+
+test("a status says why its history is missing", async (context) => {
+  const why = "the index is being built";
+  const node = await serve(context, ({ url }, response) =>
+    reply(response, 200, { properties: [], phase: "failed", ...(url.includes("id=unread") && { history_error: why }) }),
+  );
+  const queue = new Client(node.url).queue("q");
+  const { phase, history, historyError } = await queue.status("unread");
+  assert.deepEqual([phase, history, historyError], ["failed", [], why]);
+  assert.ok(!("historyError" in (await queue.status("read"))));
+});
