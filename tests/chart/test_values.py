@@ -43,6 +43,8 @@ REFUSED: list[tuple[Json, str]] = [
     ({"podLabels": {"app.kubernetes.io/name": "other"}}, "podLabels has"),
     ({"commonLabels": {"app.kubernetes.io/name": "other"}}, "commonLabels has"),
     ({"extraEnv": [{"name": "AQUEDUCT_BOOTSTRAP"}]}, "extraEnv has AQUEDUCT_BOOTSTRAP"),
+    ({"extraEnv": [{"name": "POD"}]}, "extraEnv has POD, which is the chart's"),
+    ({"extraEnv": [{"name": name} for name in "ABA"]}, "extraEnv has A twice"),
     ({"extraEnv": [{"name": "A", "value": 5}]}, "extraEnv/0/value"),
     ({"securityContext": {"enabled": True}}, "'enabled'"),
     ({"podSecurityContext": {"runAsUser": "1001"}}, "podSecurityContext/runAsUser"),
@@ -223,6 +225,34 @@ class Values(unittest.TestCase):
         self.assertNotIn("archive", default)
         for archive in (None, {"claimName": "c"}):
             self.assertEqual(helm("template", "aqueduct", maintenance=0, archive=archive), default)
+
+    def test_an_alert_fires_for_an_archiver_that_has_never_worked(self) -> None:
+        def series(name: str, values: str) -> Json:
+            return {"series": f'aqueduct_{name}{{job="aqueduct/default"}}', "values": values}
+
+        alert = {
+            "exp_labels": {"severity": "warning", "job": "aqueduct/default", "archive": "s3://b/p"},
+            "exp_annotations": {
+                "summary": "aqueduct/default has no archive, because its archiver has not begun one",
+                "runbook": "docs/operate/alerts.md#aqueductarchivelate",
+            },
+        }
+        # The leader changes at minute 5, and the archiver begins at minute 20.
+        history = [series("leader", "1x4 0 1x30"), series("archive_lag_seconds", "_x20 5x15")]
+        only = "--show-only=templates/monitoring.yaml"
+        for archive, alerts in [(ALL_OBJECTS["archive"], [alert]), (None, [])]:
+            text = helm("template", "aqueduct", only, monitoring={"enabled": True}, archive=archive)
+            [groups] = re.findall("\n  (groups:.*?)(?:\n---|$)", text, re.DOTALL)
+            (HOME / "rules.yml").write_text(groups)
+            checks = [
+                {"alertname": "AqueductArchiveLate", "eval_time": time, "exp_alerts": firing}
+                for time, firing in [("9m", []), ("10m", alerts), ("20m", []), ("35m", [])]
+            ]
+            case = {"interval": "1m", "input_series": history, "alert_rule_test": checks}
+            cases = {"rule_files": ["rules.yml"], "tests": [case]}
+            (HOME / "cases.yml").write_text(json.dumps(cases))
+            run("promtool", "check", "rules", "--lint-fatal", "rules.yml")
+            run("promtool", "test", "rules", "cases.yml")
 
     def test_the_pods_of_the_archive_get_extra_variables_unless_the_archive_sets_them(self) -> None:
         archive = {"url": "s3://b/p", "secretName": "keys", "caSecretName": "authority"}

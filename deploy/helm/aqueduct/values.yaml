@@ -119,8 +119,9 @@ podAnnotations: {}
 # Your service account. Empty: the namespace's default. The pods call Kubernetes only for oidc.kubernetes.
 serviceAccountName: ""
 # Further variables of the nodes, such as [{name: RUST_BACKTRACE, value: "1"}]. The pods that use the archive get
-# them too. There, archive.url, region, endpoint and caSecretName take precedence over ARCHIVE_URL, AWS_REGION,
-# AWS_ENDPOINT_URL and SSL_CERT_FILE. Those pods do not get extraVolumes, so put the store's CA into archive.caSecretName.
+# them too. There, archive.url, keySecretName, region, endpoint and caSecretName take precedence over ARCHIVE_URL,
+# ARCHIVE_KEY_FILE, AWS_REGION, AWS_ENDPOINT_URL and SSL_CERT_FILE. Those pods do not get extraVolumes, so put the
+# store's CA into archive.caSecretName.
 extraEnv: []
 
 # Further volumes of the nodes, and where they are mounted.

@@ -65,7 +65,12 @@
   {{- end }}
 {{- end }}
 
+{{- $variables := list }}
 {{- range .Values.extraEnv }}
+  {{- if has .name $variables }}
+    {{- fail (printf "extraEnv has %s twice. Keep only the last entry, which is the one that would count." .name) }}
+  {{- end }}
+  {{- $variables = append $variables .name }}
   {{- if or (hasPrefix "AQUEDUCT_" .name) (has .name (list "POD" "NAMESPACE" "DOMAIN")) }}
     {{- fail (printf "extraEnv has %s, which is the chart's to set. Give a node's settings under settings." .name) }}
   {{- end }}

@@ -29,6 +29,21 @@ spec:
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
 ---
 {{- $groups := (.Files.Get "alerts.yml" | fromYaml).groups }}
+{{- /* The nodes know nothing of an archiver that has never worked, so only the chart can miss it. */}}
+{{- range $groups }}
+{{- if and (eq .name "aqueduct-archives") ($.Values.archive).url }}
+{{- $missing := dict
+  "alert" "AqueductArchiveLate"
+  "expr" "max by (job) (max_over_time(aqueduct_leader[2m])) == 1 unless on (job) max_over_time(aqueduct_archive_lag_seconds[2m])"
+  "for" "10m"
+  "labels" (dict "severity" "warning" "archive" $.Values.archive.url)
+  "annotations" (dict
+    "summary" "{{ $labels.job }} has no archive, because its archiver has not begun one"
+    "runbook" "docs/operate/alerts.md#aqueductarchivelate")
+}}
+{{- $_ := set . "rules" (append .rules $missing) }}
+{{- end }}
+{{- end }}
 {{- /* Each rule sees only this release, whatever its name. Otherwise two releases would raise every alert twice. */}}
 {{- $scoped := printf "${1}{job=%q}" (include "aqueduct.job" .) }}
 {{- $unknown := .Values.monitoring.omitAlerts }}
