@@ -75,7 +75,8 @@ fn settings_table(toml: &str) -> String {
             comment.push(words);
             continue;
         }
-        let (key, default) = line.split_once(" = ").unwrap();
+        // A setting that a copy of the file must not have is commented out, without a space.
+        let (key, default) = line.trim_start_matches('#').split_once(" = ").unwrap();
         let default = format!("`{default}`");
         if comment.is_empty() {
             let shared = rows.last_mut().unwrap();

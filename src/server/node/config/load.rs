@@ -406,7 +406,10 @@ mod tests {
     fn the_example_file_shows_every_setting_with_its_default() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/node.toml");
         let text = std::fs::read_to_string(&path).unwrap();
-        let table: Table = toml::from_str(&text).unwrap();
+        // It is commented out, because a copy that sets it would hold back the next upgrade.
+        let (key, newest) = ("protocol_version_max", Settings::default().protocol_version_max);
+        assert!(text.contains(&format!("\n#{key} = {newest}\n")));
+        let table: Table = toml::from_str(&text.replace(&format!("#{key}"), key)).unwrap();
         let shown: Vec<_> = table.keys().collect();
         let known = Settings::default().table();
         assert_eq!(shown, known.keys().collect::<Vec<_>>());
