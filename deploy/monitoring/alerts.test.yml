@@ -556,6 +556,8 @@ tests:
     input_series:
       - {series: 'aqueduct_dead_letters_pushed_out_total{job="aqueduct",instance="n1",channel="orders.dead"}', values: 5x40 6x20}
       - {series: 'aqueduct_dead_letters_pushed_out_total{job="aqueduct-quiet",instance="n1",channel="orders.dead"}', values: 5x60}
+      - {series: 'aqueduct_dead_letters_pushed_out_total{job="aqueduct",instance="n1",channel="mails.dead"}', values: 5x40 6x20}
+      - {series: 'aqueduct_dead_letters_kept_until_acked{job="aqueduct",instance="n1",channel="mails.dead"}', values: 1x60}
     alert_rule_test:
       - alertname: AqueductDeadLettersPushedOut
         eval_time: 45m
@@ -623,7 +625,7 @@ tests:
       - {series: 'aqueduct_no_interest_total{job="aqueduct",instance="n1",channel="orders"}', values: 5x40 6x20}
       - {series: 'aqueduct_no_interest_total{job="aqueduct-quiet",instance="n1",channel="orders"}', values: 5x60}
       - {series: 'aqueduct_no_interest_total{job="aqueduct",instance="n1",channel="results"}', values: 5x40 6x20}
-      - {series: 'aqueduct_channel_limit_usage{job="aqueduct",instance="n1",channel="results",limit="keep_last_bytes"}', values: 0.1x60}
+      - {series: 'aqueduct_needs_no_proxy{job="aqueduct",instance="n1",channel="results"}', values: 1x60}
     alert_rule_test:
       - alertname: AqueductNoInterest
         eval_time: 45m

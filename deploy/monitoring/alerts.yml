@@ -288,6 +288,7 @@ groups:
               or 0 * aqueduct_dead_letters_pushed_out_total
                 and on (job) aqueduct_leader offset 10m == 1
             )
+            unless on (job, channel) aqueduct_dead_letters_kept_until_acked
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.channel }} lost letters that nobody looked at"
@@ -312,7 +313,7 @@ groups:
               or 0 * aqueduct_no_interest_total
                 and on (job) aqueduct_leader offset 10m == 1
             )
-            unless on (job, channel) aqueduct_channel_limit_usage{limit="keep_last_bytes"}
+            unless on (job, channel) aqueduct_needs_no_proxy
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.channel }} accepts events while it has no durable consumer"

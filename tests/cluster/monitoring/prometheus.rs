@@ -87,6 +87,7 @@ async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
         &["bridge", "add", "hub", "--to", &addr, "--export", "default"],
         &["pub", "default", r#"{"n": 1}"#, "--lane", "till"],
         &["channel", "create", "ticks"],
+        &["channel", "create", "prices", "--qos", "retention=1h"],
         &["user", "add", "shop", "--expires-in", "90d"],
         &["quota", "set", "ticks", "--channels", "ticks", "--max-bytes", "1GiB"],
         &["proxy", "create", "ticks", "idle"],
@@ -136,6 +137,13 @@ async fn a_node_has_every_metric_that_is_named_and_the_reference_lists_all() {
         })
     })
     .await;
+    // The series that keep two alerts quiet.
+    let has = |name: &str, channel: &str| {
+        scrape.contains(&format!("aqueduct_{name}{{channel=\"{channel}\"}} 1"))
+    };
+    let needs_none = ["default", "default.dead", "prices"].map(|of| has("needs_no_proxy", of));
+    assert_eq!(needs_none, [false, true, true]);
+    assert!(has("dead_letters_kept_until_acked", "default.dead"));
     if is_complete {
         page::check(file, &metrics_table(&scrape));
     }

@@ -225,6 +225,12 @@ impl Channel {
         self.letter_limit_that(true)
     }
 
+    /// Whether a letter can be pushed out although no proxy has acknowledged it.
+    pub fn pushes_out_any_letter(&self) -> bool {
+        let limit = self.pushing_letter_limit();
+        limit.events.min(limit.bytes) < u64::MAX
+    }
+
     /// The parts of that limit at which spent jobs wait. The others are `u64::MAX`.
     pub(in crate::machine) fn holding_letter_limit(&self) -> Tally {
         self.letter_limit_that(false)

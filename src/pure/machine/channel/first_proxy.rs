@@ -34,6 +34,13 @@ impl Channel {
         self.sets_history_limit() && self.admission.history != DEFAULT_HISTORY
     }
 
+    /// Whether its events are meant for proxies, because nobody has chosen what it keeps without one.
+    pub fn needs_proxy(&self) -> bool {
+        self.is_ordinary()
+            && (!self.has_chosen_history() || self.has_history_of_sqs())
+            && !self.keeps_last()
+    }
+
     /// Whether its new events wait for a first proxy, whatever the limits of the history are.
     pub fn holds_unclaimed(&self) -> bool {
         self.slots.unclaimed_from().is_some() && self.would_hold_unclaimed()

@@ -35,6 +35,11 @@ pub(super) fn metrics(
         let labels = [("channel", channel.name().as_str())];
         sample.gauge_of("spent_jobs", help, &labels, machine.spent_jobs(id) as f64);
     }
+    if let Some(letters) = letters.filter(|_| !channel.pushes_out_any_letter()) {
+        let help = "1 if only those dead letters are pushed out that a proxy has acknowledged.";
+        let labels = [("channel", letters.name().as_str())];
+        sample.gauge_of("dead_letters_kept_until_acked", help, &labels, 1.0);
+    }
     let letters = letters.map(Channel::retained).unwrap_or_default();
     let letters_max = channel.dead_letter_limit();
     let types = channel.offered_types().count() as u64;

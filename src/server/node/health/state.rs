@@ -196,6 +196,10 @@ fn channel_counters(channel: &Channel, now: Timestamp, sample: &mut Sample) {
     let no_interest = channel.no_interest() as f64;
     let help = "Events accepted while no durable consumer existed.";
     sample.counter_of("no_interest", help, &labels, no_interest);
+    if !channel.needs_proxy() {
+        let help = "1 for a channel that may lack a durable consumer, such as one with `retention` or `keep_last`.";
+        sample.gauge_of("needs_no_proxy", help, &labels, 1.0);
+    }
     let help = "Proxies deleted because they had no client for too long";
     sample.counter_of("proxies_expired", help, &labels, channel.expired_proxies() as f64);
     let retained = channel.retained().bytes as f64;
