@@ -120,7 +120,15 @@ func (q *Queue[T]) apply(ctx context.Context, call caller, p queuePart, isWorker
 	ensure := func(qos QoS, update bool) *Error {
 		return call.ensure(ctx, p.path, ProxyOptions{QoS: qos, Update: update, AcceptLosses: q.acceptLosses})
 	}
-	if e := ensure(p.qos, q.update); !e.has(403, 409) || q.update && (isWorker || e.has(409)) {
+	changed := maps.Clone(p.qos)
+	if q.update {
+		if lifts, e := p.liftsLimit(ctx, call); e != nil {
+			return e
+		} else if lifts {
+			changed["max_deliveries"] = 0
+		}
+	}
+	if e := ensure(changed, q.update); !e.has(403, 409) || q.update && (isWorker || e.has(409)) {
 		return e
 	}
 	stored, e := call.report(ctx, p.report)
@@ -140,11 +148,7 @@ func (q *Queue[T]) apply(ctx context.Context, call caller, p queuePart, isWorker
 	}
 	unchosen := maps.Clone(p.qos)
 	maps.DeleteFunc(unchosen, func(name string, _ any) bool { return chosen[plainName(name)] })
-	isNamed := chosen["maxdeliveries"]
-	for name := range p.qos {
-		isNamed = isNamed || plainName(name) == "maxdeliveries"
-	}
-	if p.defaults["max_deliveries"] != nil && !isNamed && keepsOrder(unchosen) {
+	if p.hasDefaultLimit() && !chosen["maxdeliveries"] && keepsOrder(unchosen) {
 		unchosen["max_deliveries"] = 0
 	}
 	if e := ensure(unchosen, true); e != nil {
@@ -159,6 +163,29 @@ func (q *Queue[T]) apply(ctx context.Context, call caller, p queuePart, isWorker
 	}
 	q.warnOfKept(e.Message, e.Hint)
 	return nil
+}
+
+// hasDefaultLimit says whether the program leaves the limit of attempts to the queue.
+func (p queuePart) hasDefaultLimit() bool {
+	for name := range p.qos {
+		if plainName(name) == "maxdeliveries" {
+			return false
+		}
+	}
+	return p.defaults["max_deliveries"] != nil
+}
+
+// liftsLimit says whether the given properties add an order to a proxy that has the limit of attempts of a new queue.
+func (p queuePart) liftsLimit(ctx context.Context, call caller) (bool, *Error) {
+	if !p.hasDefaultLimit() || !keepsOrder(p.qos) {
+		return false, nil
+	}
+	stored, e := call.report(ctx, p.report)
+	own := QoS{}
+	for _, of := range stored.Properties {
+		own[of.Property] = of.Own
+	}
+	return fmt.Sprint(own["max_deliveries"]) == fmt.Sprint(p.defaults["max_deliveries"]) && !keepsOrder(own), e
 }
 
 func (q *Queue[T]) warnOfKept(reason, hint string) {

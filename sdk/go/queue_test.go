@@ -127,12 +127,12 @@ func TestAKeyWaitsForItsRateAndHoldsUpNoOther(t *testing.T) {
 
 func TestAQueueThatKeepsAnOrderHasNoLimitOfAttempts(t *testing.T) {
 	t.Parallel()
-	for _, isNew := range []bool{true, false} {
+	for _, c := range []struct{ isNew, update bool }{{true, false}, {false, false}, {false, true}} {
 		r := connect(t)
-		if !isNew {
+		if !c.isNew {
 			queueOf[int](r, nil)
 		}
-		queueOf[int](r, QoS{"order_by_key": true})
+		must(NewQueue[int](r.ctx, r.Client, r.name, &QueueOptions{QoS: QoS{"order_by_key": true}, Update: c.update}))
 		w := &worker{client: r.Client, path: proxyPath(r.name, queueProxy)}
 		w.maxDeliveries.Store(-1)
 		check(w.readSettings(r.ctx, r.call).orNil())

@@ -102,17 +102,17 @@ async fn a_job_that_publishes_under_the_id_of_another_event_is_given_up() {
 async fn a_queue_that_keeps_an_order_has_no_limit_of_attempts() {
     let cluster = cluster(1, &[]).await;
     let http = Http::new(&cluster.local.nodes[0].ready.http_addr);
-    for is_new in [true, false] {
+    for (is_new, update) in [(true, false), (false, false), (false, true)] {
         if !is_new {
             run(&cluster, "channel rm q --yes").await;
             queue(&cluster, "", QueueOptions::default()).await.ensure().await.unwrap();
         }
-        let ordered = QueueOptions::default().qos("order_by_key", true);
+        let ordered = QueueOptions::default().qos("order_by_key", true).update(update);
         queue(&cluster, "", ordered).await.ensure().await.unwrap();
         let proxy = http.get("/v1/channels/q/proxies/workers").await.json(200);
         let mut properties = proxy["properties"].as_array().unwrap().iter();
         let attempts = properties.find(|of| of["property"] == "max_deliveries").unwrap();
-        assert_eq!(attempts["effective"], 0, "{is_new}");
+        assert_eq!(attempts["effective"], 0, "{is_new} {update}");
     }
 }
 

@@ -589,12 +589,12 @@ def test_a_job_that_publishes_under_the_id_of_another_event_is_given_up(
     assert (queue.status(job).attempts, mails.backlog().ready) == (1, 1)
 
 
-@pytest.mark.parametrize("is_new", [True, False])
+@pytest.mark.parametrize(("is_new", "update"), [(True, False), (False, False), (False, True)])
 def test_a_queue_that_keeps_an_order_has_no_limit_of_attempts(
-    client: Client, name: str, is_new: bool
+    client: Client, name: str, is_new: bool, update: bool
 ) -> None:
     if not is_new:
         client.queue(name).ensure()
-    client.queue(name, qos={"order_by_key": True}).ensure()
+    client.queue(name, qos={"order_by_key": True}, update=update).ensure()
     report = complete(client._session().call(describe(proxy_route(name, "workers"))))
     assert properties(report)["max_deliveries"] == 0

@@ -77,7 +77,16 @@ async function unchosen(send: Send, part: Part): Promise<Qos> {
   return "max_deliveries" in part.defaults && !isNamed && keepsOrder(qos) ? { ...qos, max_deliveries: 0 } : qos;
 }
 
-function keepsOrder(qos: Qos): boolean {
+/** Whether the given properties add an order to a proxy that has the limit of attempts of a new queue. */
+async function liftsLimit(send: Send, part: Part): Promise<boolean> {
+  const isNamed = Object.keys(part.qos).map(plainName).includes("maxdeliveries");
+  if (!("max_deliveries" in part.defaults) || isNamed || !keepsOrder(part.qos)) return false;
+  const { properties } = await send<ProxyReport>(reportRequest(part.report));
+  const stored = Object.fromEntries(properties.map(({ property, own }) => [property, own]));
+  return stored.max_deliveries === QUEUE.qos.max_deliveries && !keepsOrder(stored);
+}
+
+function keepsOrder(qos: Record<string, unknown>): boolean {
   const orders = ["orderbykey=true", "exclusiveconsumer=true", "maxinflight=1"];
   return Object.entries(qos).some(([name, value]) => orders.includes(plainName(`${name}=${String(value)}`)));
 }
@@ -159,7 +168,8 @@ export class QueueSetup {
   async #change(send: Send, part: Part, isWorker: boolean): Promise<void> {
     const { update } = this.#changes;
     const statuses = !update ? [403, 409] : isWorker ? [] : [403];
-    if (!(await refusalOf(part.ensure(send, part.qos, this.#changes), ...statuses))) return;
+    const qos = update && (await liftsLimit(send, part)) ? { ...part.qos, max_deliveries: 0 } : part.qos;
+    if (!(await refusalOf(part.ensure(send, qos, this.#changes), ...statuses))) return;
     await part.ensure(send, await unchosen(send, part), { ...this.#changes, update: true });
     const refusal = await refusalOf(part.ensure(send, part.qos), 403, 409);
     if (!refusal) return;

@@ -169,18 +169,23 @@ impl QueueOptions {
         if differing.is_empty() {
             return Ok(());
         }
+        let is_named = is_chosen(&values, ATTEMPTS, defaults)
+            || given.keys().any(|name| name.parse::<QosKey>().ok() == Some(QosKey::MAX_DELIVERIES));
+        let has_default = defaults.iter().any(|(name, _)| *name == ATTEMPTS);
+        let lifts_limit = |changed: &QosSpec| has_default && !is_named && keeps_order(changed);
         if self.update {
-            match self.change(admin, &target, given, role).await {
+            let mut all = given.clone();
+            if lifts_limit(&differing) {
+                all.insert(ATTEMPTS.into(), "0".into());
+            }
+            match self.change(admin, &target, &all, role).await {
                 Err(AdminError::Refused(why)) if role == Role::Caller && lacks_right(&why) => {}
                 changed => return changed,
             }
         }
         let (chosen, mut unchosen): (QosSpec, QosSpec) =
             differing.into_iter().partition(|(name, _)| is_chosen(&values, name, defaults));
-        let is_named = is_chosen(&values, ATTEMPTS, defaults)
-            || given.keys().any(|name| name.parse::<QosKey>().ok() == Some(QosKey::MAX_DELIVERIES));
-        let has_default = defaults.iter().any(|(name, _)| *name == ATTEMPTS);
-        if has_default && !is_named && keeps_order(&unchosen) {
+        if lifts_limit(&unchosen) {
             unchosen.insert(ATTEMPTS.into(), "0".into());
         }
         if !unchosen.is_empty() {

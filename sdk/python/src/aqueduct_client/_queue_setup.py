@@ -125,7 +125,10 @@ class QueueSetup:
         given: Qos,
     ) -> None:
         """Gives a part that exists its properties."""
-        refusal = await _refusal(ensure(given, self._changes)) if given else None
+        changed = given
+        if self._changes.update and await _lifts_limit(session, path, defaults, given):
+            changed = {**given, "max_deliveries": 0}
+        refusal = await _refusal(ensure(changed, self._changes)) if given else None
         if refusal is None:
             return
         if is_worker and self._changes.update:
@@ -156,6 +159,16 @@ async def _unchosen(session: Session, path: str, ensure: Ensure, defaults: Qos, 
     if "max_deliveries" in defaults and not is_named and _keeps_order(unchosen):
         unchosen["max_deliveries"] = 0
     return unchosen
+
+
+async def _lifts_limit(session: Session, path: str, defaults: Qos, given: Qos) -> bool:
+    """Whether `given` adds an order to a proxy that has the limit of attempts of a new queue."""
+    is_named = "maxdeliveries" in map(_admin.plain_name, given)
+    if "max_deliveries" not in defaults or is_named or not _keeps_order(given):
+        return False
+    stored = (await session.call(_admin.describe(path)))["properties"]
+    own = {of["property"]: of["own"] for of in stored}
+    return own.get("max_deliveries") == defaults["max_deliveries"] and not _keeps_order(own)
 
 
 def _keeps_order(qos: Qos) -> bool:
