@@ -50,6 +50,8 @@ pub struct Report {
     /// Why events were not accepted: the first failure per error code, or only the latest if the
     /// events have no input position.
     failures: Vec<Failure>,
+    /// The code of a refusal whose retry got no answer.
+    retried_code: Option<Code>,
     first_failed_line: Option<u64>,
     has_told_of_expiry: bool,
 }
@@ -73,6 +75,7 @@ impl Report {
             outage: None,
             positions: VecDeque::new(),
             failures: Vec::new(),
+            retried_code: None,
             first_failed_line: None,
             has_told_of_expiry: false,
         }
@@ -157,12 +160,11 @@ impl Report {
         is_unknown: bool,
         rejection: &Rejection,
     ) {
-        let mut failure = Failure::from(rejection.clone());
+        let mut failure = failure_of(rejection, is_unknown);
         let fate =
             if is_unknown { "may or may not have been published" } else { "was not published" };
-        // The rejection may be that of an earlier attempt, whose hint is to send the event again.
-        if is_unknown && rejection.code.retryable() {
-            failure.hint = LOOK_FIRST.into();
+        if failure.code != rejection.code.as_str() {
+            self.retried_code = Some(rejection.code);
         }
         if self.has_rescue_lane && rejection.code == Code::OutOfSequence {
             failure.hint = RESCUE_THE_REST.into();
@@ -215,7 +217,10 @@ impl Report {
     /// Prints the failures and the summary line, and returns the exit code.
     pub fn end(mut self, outcome: Result<(), Failure>) -> Exit {
         // The failure of a lane is usually also the answer to its last events.
-        if let Some(failure) = outcome.err().filter(|failure| !self.has_failure_like(failure)) {
+        if let Err(failure) = outcome
+            && !self.has_failure_like(&failure)
+            && self.retried_code.is_none_or(|code| code.as_str() != failure.code)
+        {
             self.failures.push(failure);
         }
         self.failures.iter().for_each(|failure| failure.print(self.format));
@@ -272,6 +277,38 @@ impl Report {
                 }
                 output::say(line);
             }
+        }
+    }
+}
+
+/// If the outcome is unknown, the rejection may be that of an earlier attempt. Its code and its hint would say that
+/// the event was refused, and can be sent again.
+fn failure_of(rejection: &Rejection, is_unknown: bool) -> Failure {
+    let failure = Failure::from(rejection.clone());
+    if !is_unknown || !failure.retryable {
+        return failure;
+    }
+    let failure = failure.hint(LOOK_FIRST);
+    if failure.exit != Exit::Refused {
+        return failure;
+    }
+    Failure { exit: Exit::Unknown, retryable: false, cause: None, ..failure.code("unknown") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unanswered_retry_does_not_have_the_code_of_the_earlier_refusal() {
+        for (code, is_unknown, shown, retryable) in [
+            (Code::ChannelFull, false, "channel_full", true),
+            (Code::ChannelFull, true, "unknown", false),
+            (Code::TenureLost, true, "tenure_lost", true),
+            (Code::LaneFenced, true, "lane_fenced", false),
+        ] {
+            let failure = failure_of(&Rejection::new(code, "a reason"), is_unknown);
+            assert_eq!((failure.code.as_str(), failure.retryable), (shown, retryable));
         }
     }
 }
