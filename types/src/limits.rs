@@ -54,6 +54,8 @@ pub const DEFINITIONS_TOKENS_MAX: usize = 2_000_000;
 pub const DEFINITIONS_PATTERNS_MAX: usize = 400_000;
 /// The size of a node's file of settings. A larger one is refused.
 pub const SETTINGS_BYTES_MAX: usize = 64 << 10;
+/// The message of an error. A longer one is cut. It has room for the longest filter, and for a list of faults.
+pub const MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// Schedules per cluster. One more is refused with `not_allowed`.
 pub const SCHEDULES_MAX: usize = 10_000;
 /// The events of all schedules together, which every snapshot holds. More is refused with `not_allowed`.
@@ -62,6 +64,10 @@ pub const SCHEDULES_BYTES_MAX: usize = 16 << 20;
 pub const SCHEDULE_EVENT_BYTES_MAX: usize = 16 << 10;
 /// The longest expression of a schedule.
 pub const SCHEDULE_EXPRESSION_BYTES_MAX: usize = 512;
+/// The shortest deadline of a schedule. Schedules fire once a second, so a shorter one could miss every time.
+pub const SCHEDULE_DEADLINE_MS_MIN: u64 = 1000;
+/// The longest deadline of a schedule. That is 366 days.
+pub const SCHEDULE_DEADLINE_MS_MAX: u64 = 366 * 86_400_000;
 /// The times of a cron expression that one outage counts as missed. An interval counts all.
 pub const SCHEDULE_MISSED_MAX: u64 = 100_000;
 /// Access keys per user. One more is refused with `not_allowed`.
@@ -173,10 +179,9 @@ pub const PROXIES_PER_CHANNEL_MAX: usize = 1_000;
 /// Consumer admins per channel, including the default admin but not the one that each member
 /// cluster has. One more is refused with `too_many_admins`.
 pub const ADMINS_PER_CHANNEL_MAX: usize = 100;
-/// Distinct types among a channel's retained events, not counting untyped events. History is
-/// dropped to admit another type. With `retention` or `loss_protection`,
-/// or if all types have pending events, the publish is refused with the
-/// retryable `too_many_types`. Dead letters are never refused.
+/// Distinct types among a channel's retained events, not counting untyped events. The default history is
+/// trimmed to admit another type. If a limit of the history or `loss_protection` is set, or if all types have
+/// pending events, the publish is refused with the retryable `too_many_types`. Dead letters are never refused.
 pub const TYPES_PER_CHANNEL_MAX: usize = 10_000;
 /// The default history of a channel: events retained after all proxies have settled them.
 pub const HISTORY_EVENTS: u64 = 10_000;

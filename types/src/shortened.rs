@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::{self, Display, Write};
 
-/// A longer message is cut. It has room for the longest filter, and for a list of faults.
-const MESSAGE_BYTES_MAX: usize = 16 << 10;
+use crate::limits::MESSAGE_BYTES_MAX;
+
 const MARK: &str = "…";
 
 /// Cuts a text that has more than `bytes_max` bytes between two characters, and ends it with `…`.

@@ -93,7 +93,9 @@ fn the_page_of_limits_is_current() {
             SCHEDULES_MAX,
             SCHEDULES_BYTES_MAX,
             SCHEDULE_EVENT_BYTES_MAX,
-            SCHEDULE_EXPRESSION_BYTES_MAX
+            SCHEDULE_EXPRESSION_BYTES_MAX,
+            SCHEDULE_DEADLINE_MS_MIN,
+            SCHEDULE_DEADLINE_MS_MAX
         ]
     );
     let mut filters =
@@ -118,6 +120,7 @@ fn the_page_of_limits_is_current() {
             SESSIONS_MAX,
             REQUESTS_BYTES_MAX,
             REQUESTS_BYTES_MIN,
+            MESSAGE_BYTES_MAX,
             FORWARDED_PER_USER_MAX,
             VERIFICATIONS_MAX,
             REFUSALS_LOGGED_MAX,

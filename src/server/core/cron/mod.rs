@@ -19,7 +19,9 @@ use crate::core::filter::{Filter, Origin, Subject};
 use crate::core::machine::{
     Channel, Command, Firing, Overdue, Publish, Schedule, ScheduleDefinition,
 };
-use crate::types::limits::SCHEDULE_EVENT_BYTES_MAX;
+use crate::types::limits::{
+    SCHEDULE_DEADLINE_MS_MAX, SCHEDULE_DEADLINE_MS_MIN, SCHEDULE_EVENT_BYTES_MAX,
+};
 use crate::types::{
     ChannelId, ClusterId, Code, Event, EventBytes, EventError, LaneId, Name, Rejection, Side,
     Timestamp, Value,
@@ -27,8 +29,7 @@ use crate::types::{
 use crate::wire::EventsBlockBuilder;
 use crate::wire::admin::ScheduleSpec;
 
-/// Schedules fire once a second, so a shorter deadline could miss every time.
-const DEADLINES_MS: RangeInclusive<u64> = 1000..=366 * 86_400_000;
+const DEADLINES_MS: RangeInclusive<u64> = SCHEDULE_DEADLINE_MS_MIN..=SCHEDULE_DEADLINE_MS_MAX;
 
 /// The form in which a schedule is stored and compared.
 pub fn definition(spec: &ScheduleSpec) -> Result<ScheduleDefinition, Rejection> {
