@@ -189,7 +189,8 @@ impl Queue {
         true
     }
 
-    /// Whether an exclusive proxy has pushed events that wait for their claim.
+    /// Whether an exclusive proxy has pushed events that wait for their claim. It delivers nothing meanwhile,
+    /// because a later event would pass them if they never arrived.
     pub fn awaits_claim(&self) -> bool {
         self.definition.service.exclusive && !self.records.awaited.is_empty()
     }

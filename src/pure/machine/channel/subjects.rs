@@ -153,7 +153,8 @@ impl Channel {
         Tally { events: self.slots.subjects.len().min(backlog.events), bytes: 0 }
     }
 
-    /// With `keep_first`, the pending event of which this one is a duplicate.
+    /// With `keep_first`, the pending event of which this one is a duplicate. A cancelled event does not count, because
+    /// it will not run.
     pub(in crate::machine) fn pending_of_subject(
         &self,
         event: &[u8],
