@@ -58,7 +58,7 @@ macro_rules! admin_operations { ($expand:ident) => { $expand! { |admin, call, ca
         handler: admin.node_audit(index).await
     }
 
-    /// Lists the members and their roles in the configuration. `nodes` says which of them are down.
+    /// Lists the members and their roles. A voter that does not answer is `down`.
     pub fn cluster() -> Answer<Members> = Cluster {
         kind: Read, on: Leader, needs: Monitor, record: None, outcome: None, draft: None,
         handler: call.read(async { Ok(admin.members()) }).await
