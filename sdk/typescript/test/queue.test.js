@@ -551,8 +551,9 @@ testIn([MEMORY, CLUSTER], "a job that publishes under another event's id is give
 
 testIn([CLUSTER], "a queue that keeps an order has no limit of attempts", async ({ client, name }) => {
   await client.queue(`${name}.old`).ensure();
-  for (const queue of [name, `${name}.old`]) {
-    await client.queue(queue, { qos: { order_by_key: true } }).ensure();
+  await client.queue(`${name}.updated`).ensure();
+  for (const queue of [name, `${name}.old`, `${name}.updated`]) {
+    await client.queue(queue, { qos: { order_by_key: true }, update: queue.endsWith(".updated") }).ensure();
     const { properties } = await api("GET", `${queue}/proxies/workers`);
     assert.equal(properties.find(({ property }) => property === "max_deliveries").effective, 0);
   }
