@@ -256,6 +256,15 @@ async fn what_is_refused_for_good_becomes_a_dead_letter_and_the_rest_goes_on() {
 }
 
 #[tokio::test]
+async fn the_route_of_an_event_does_not_count_towards_its_size() {
+    let rig = Rig::new(500, &[Direction::Export]).await;
+    let room = 500 - Event::of_body("").encode().unwrap().len();
+    rig.publish(&[&"x".repeat(room), &"x".repeat(room + 1)]).await;
+    rig.here.until("all is settled", |facts| waiting(facts) == 0).await;
+    assert_eq!(rig.there.facts.read(accepted), 1);
+}
+
+#[tokio::test]
 async fn a_cut_link_is_a_state_and_what_waits_goes_on_after_it() {
     let rig = Rig::new(1 << 20, &[Direction::Export, Direction::Import]).await;
     until("it runs", || rig.state() == Some(BridgeState::Running)).await;
