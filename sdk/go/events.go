@@ -25,7 +25,7 @@ type PublishOptions struct {
 	Type string
 	// Subject says what the event is about.
 	Subject string
-	// Key is the ordering key.
+	// Key groups events for order, fairness and lookups.
 	Key string
 	// Priority is the event's priority. With 0, it has the channel's default.
 	Priority int

@@ -50,7 +50,7 @@ pub enum Scheduling {
 pub struct ProxyQos {
     /// The delivery order.
     pub order: Order,
-    /// Whether events with the same ordering key are delivered one at a time.
+    /// Whether events with the same key are delivered one at a time.
     pub by_key: bool,
     /// Whether keys take turns.
     pub fair_by_key: bool,

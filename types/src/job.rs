@@ -95,7 +95,7 @@ pub struct EventIdentity {
     /// The CloudEvents `type`.
     #[serde(rename = "type")]
     pub kind: Option<String>,
-    /// The ordering key.
+    /// The job's key.
     pub key: Option<String>,
 }
 

@@ -8,7 +8,7 @@ export interface EventOptions {
   id?: string;
   source?: string;
   subject?: string;
-  /** The ordering key. */
+  /** The key, which groups events for order, fairness and lookups. */
   key?: string;
   priority?: number;
   /** It is not delivered for so long, by this machine's clock. */

@@ -147,7 +147,7 @@ pub enum WorkloadRow {
     Proxies,
     /// Hold and consume 1,000,000 delayed events, and a tenth as many.
     Delayed,
-    /// Hold and consume events of 1,000,000 ordering keys, and of a tenth as many.
+    /// Hold and consume events of 1,000,000 keys, and of a tenth as many.
     Keys,
     /// Add 1,024 users who each publish 200 events, and a tenth as many.
     Users,

@@ -95,7 +95,7 @@ pub struct CronSet {
     /// Event subject.
     #[arg(long, alias = "event-name")]
     pub subject: Option<String>,
-    /// Ordering key.
+    /// The event's key.
     #[arg(long)]
     pub key: Option<String>,
     /// Add an entry to the variable header, as for `pub`; repeatable.

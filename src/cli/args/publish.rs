@@ -66,7 +66,7 @@ pub struct Publish {
     #[arg(long, value_name = "ID", conflicts_with_all = ["count", "cloud_event"],
         value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub id: Option<String>,
-    /// Ordering key, such as a customer or device id. A proxy with order_by_key=true delivers the
+    /// The key, such as a customer or device id. A proxy with order_by_key=true delivers the
     /// events of one key in order and one at a time, however many clients share it.
     #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     pub key: Option<String>,

@@ -77,7 +77,7 @@ class NewEvent:
     source: str = SOURCE
     subject: str | None = None
     key: str | None = None
-    """The ordering key."""
+    """The key, which groups events for order, fairness and lookups."""
     priority: int | None = None
     delay: float | timedelta | None = None
     """It is not delivered for so many seconds, by this machine's clock."""

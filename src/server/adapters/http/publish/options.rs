@@ -57,7 +57,7 @@ pub struct Attributes {
     /// Where the event comes from, as a URI reference. Each source has ids of its own.
     #[param(nullable = false, format = "uri-reference")]
     pub source: Option<String>,
-    /// The ordering key.
+    /// The event's key.
     #[param(nullable = false)]
     pub key: Option<String>,
     /// Greater is more urgent.

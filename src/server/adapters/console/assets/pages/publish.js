@@ -74,7 +74,7 @@ export function publish(channel) {
       textArea("Body", "body", { rows: 7 }),
       textArea("Attributes", "attributes", {
         rows: 2,
-        help: "One name=value on each line, such as region=eu. partitionkey is the ordering key.",
+        help: "One name=value on each line, such as region=eu. partitionkey is the event's key.",
       }),
     ],
     async run(values) {
