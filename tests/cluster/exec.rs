@@ -125,3 +125,28 @@ async fn a_cancellation_ends_the_command_after_a_kill_and_a_hang_of_the_leader()
         assert!(said.contains(&format!("event {seq} was cancelled")), "{said}");
     }
 }
+
+#[tokio::test]
+async fn a_job_keeps_its_lease_when_its_worker_gives_up_on_a_leader_that_then_goes_on() {
+    let cluster = cluster(1, &[]).await;
+    cluster.lines(&["proxy", "create", "default", "w", "--qos", "max_deliveries=1"]).await;
+    cluster.lines(&["pub", "default", "job"]).await;
+    let go_on = cluster.path("go-on");
+    let script = format!("echo begun >&2; until [ -e '{}' ]; do sleep 0.05; done", go_on.display());
+    let mut command = cluster.command(&["sub", "default", "--name", "w", "--exec", &script]);
+    let mut sub = command.stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut said = BufReader::new(sub.stderr.take().unwrap()).lines();
+    let mut until_it_says = async |word: &str| {
+        while !timeout(SOON, said.next_line()).await.unwrap().unwrap().unwrap().contains(word) {}
+    };
+    until_it_says("begun").await;
+    cluster.local.nodes[0].signal(Signal::STOP).unwrap();
+    until_it_says("connection lost").await;
+    cluster.local.nodes[0].signal(Signal::CONT).unwrap();
+    until_it_says("connected again").await;
+    std::fs::write(&go_on, "").unwrap();
+    let status =
+        cluster.until("it has ended", |s| s["channels"][0]["proxies"][0]["pending"] == 0).await;
+    let proxy = &status["channels"][0]["proxies"][0];
+    assert_eq!([&proxy["acked"], &proxy["dead_lettered"]], [1, 0]);
+}

@@ -9,6 +9,11 @@ const INTERVAL: Duration = Duration::from_millis(limits::SIGN_OF_LIFE_MS);
 /// The silence after which a bridge yields its proxies to one that waits for them. A bridge pings
 /// every 400 ms, and has given up its connection by this time.
 pub(super) const BRIDGE_SILENCE_MS: u64 = 1_250;
+/// The shortest stall of a session at which its client hangs up. A client waits 1.2 s for a sign of life,
+/// and may have had its last one 400 ms before.
+const STALL_MIN: Duration = Duration::from_millis(800);
+/// The time after a stall in which a session may still read what came before the client hung up.
+const AFTER_STALL: Duration = Duration::from_secs(2);
 
 /// The state of one connection.
 #[derive(Debug, Default)]
@@ -18,6 +23,9 @@ pub(super) struct Liveness {
     next_check: Duration,
     /// While a frame is incomplete: when it began, or when the client was last told so.
     receiving_since: Option<Duration>,
+    /// When the session last began to wait, if it was to wake for the next check.
+    waiting_since: Option<Duration>,
+    stall_ended: Option<Duration>,
 }
 
 impl Liveness {
@@ -54,6 +62,21 @@ impl Liveness {
         true
     }
 
+    /// Records that the session has run, and begins to wait. Only if it `wakes_for_checks` does a long wait
+    /// show a stall.
+    pub fn waits(&mut self, now: Duration, wakes_for_checks: bool) {
+        if self.waiting_since.is_some_and(|since| now >= since + STALL_MIN) {
+            self.stall_ended = Some(now);
+        }
+        self.waiting_since = wakes_for_checks.then_some(now);
+    }
+
+    /// Whether the session has just stood still for so long that its client may have hung up.
+    pub fn has_stalled(&mut self, now: Duration) -> bool {
+        self.waits(now, false);
+        self.stall_ended.is_some_and(|ended| now <= ended + AFTER_STALL)
+    }
+
     /// Whether the checks have found the client silent for at least this long.
     pub fn is_silent_for(&self, silence_ms: u64) -> bool {
         self.silent_checks > silence_ms / limits::SIGN_OF_LIFE_MS
@@ -77,6 +100,27 @@ mod tests {
     fn silence_is_counted_in_checks() {
         assert_eq!(silent_at(INTERVAL / 5), Duration::from_millis(1_250));
         assert_eq!(silent_at(Duration::from_secs(60)), Duration::from_secs(300));
+    }
+
+    #[test]
+    fn only_a_recent_wait_that_missed_its_checks_is_a_stall() {
+        for (waits_ms, wakes_for_checks, end_ms, is_stall) in [
+            (&[0, 250][..], true, 500, false),
+            (&[0], true, 900, true),
+            (&[0], false, 900, false),
+            (&[0, 900, 1150], true, 1400, true),
+            (&[0, 900, 1500, 2100, 2700], true, 3000, false),
+        ] {
+            let mut liveness = Liveness::default();
+            for ms in waits_ms {
+                liveness.waits(Duration::from_millis(*ms), wakes_for_checks);
+            }
+            assert_eq!(
+                liveness.has_stalled(Duration::from_millis(end_ms)),
+                is_stall,
+                "{waits_ms:?}"
+            );
+        }
     }
 
     #[test]

@@ -92,6 +92,11 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
         self.session.has_hung_up
     }
 
+    /// Whether this node has just stood still for so long that a consumer may have hung up for that reason.
+    pub fn has_stalled(&mut self) -> bool {
+        self.liveness.has_stalled(self.env.monotonic())
+    }
+
     /// Runs until the session, the tenure or the node ends.
     pub async fn run(&mut self, tenure: Tenure, mut shutdown: Watch<bool>) -> End {
         let cluster = self.cluster.clone();
@@ -140,8 +145,10 @@ impl<R: AsyncRead + Unpin, C: Cluster, E: Runtime> ReadLoop<R, C, E> {
                 self.liveness.heard();
             }
             let may_hold = self.is_remote && !self.is_silent && !self.session.proxies.is_empty();
+            let now = self.env.monotonic();
+            self.liveness.waits(now, may_hold);
             let check_pause = (self.session.is_bridge || may_hold || self.reader.has_room_taken())
-                .then(|| self.liveness.pause(self.env.monotonic()));
+                .then(|| self.liveness.pause(now));
             let pause = poll_pause.into_iter().chain(check_pause).min();
             tokio::select! { biased;
                 stop = &mut stopping => {

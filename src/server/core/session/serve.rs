@@ -121,6 +121,8 @@ where
                 end = read_loop.run(tenure, shutdown) => end,
             };
             is_client_gone |= read_loop.has_hung_up();
+            // A client that has given up on this node has not crashed.
+            is_client_gone &= !read_loop.has_stalled();
             end
         }
         None => End::Closed(cluster.not_serving()),
@@ -159,10 +161,10 @@ fn introduce(connection: &Connection, hello: &Hello, caller: Option<&Caller>) {
     }
 }
 
-/// Tells delivery that the session has ended. `outlives_relay` says that a lost connection may only mean
-/// a lost relay, whose client will return and claim its leases.
-async fn leave(connection: Connection, end: &End, outlives_relay: bool) {
-    if may_return(end, outlives_relay) {
+/// Tells delivery that the session has ended. `may_be_alive` says that a lost connection may only mean
+/// a lost relay or a stall of this node, so that its client will return and claim its leases.
+async fn leave(connection: Connection, end: &End, may_be_alive: bool) {
+    if may_return(end, may_be_alive) {
         connection.await_claims().await;
     }
     let departure = match end {
@@ -176,7 +178,7 @@ async fn leave(connection: Connection, end: &End, outlives_relay: bool) {
 }
 
 /// Whether the client of a session that has ended in this way may come back and claim its leases.
-fn may_return(end: &End, outlives_relay: bool) -> bool {
+fn may_return(end: &End, may_be_alive: bool) -> bool {
     match end {
         // An operator closes a connection to free its events.
         End::Closed(reason) if reason.cause() == Some(&Cause::ClosedByOperator) => false,
@@ -185,7 +187,7 @@ fn may_return(end: &End, outlives_relay: bool) -> bool {
             ends_session(reason.code)
                 || matches!(reason.code, Code::Unauthorized | Code::Overloaded)
         }
-        End::PeerGone => outlives_relay,
+        End::PeerGone => may_be_alive,
         End::Broken(_) | End::Stalled => false,
     }
 }
