@@ -150,7 +150,7 @@ async fn at_the_default_limit_failed_jobs_wait_through_a_failover_until_letters_
         async |cluster: &Cluster, line: &str| one(cluster, &Vec::from_iter(line.split(' '))).await;
     run(&cluster, "proxy create default w --max-deliveries 1").await;
     cluster.lines(&["pub", "default", "x", "--count", "100005", "--quiet"]).await;
-    let fail = "sub default --name w --ack nack --prefetch 4096 --max 100005 --raw";
+    let fail = "sub default --name w --ack nack --prefetch 4096 --until now --raw";
     assert!(cluster.run(&Vec::from_iter(fail.split(' '))).await.status.success());
     cluster.until("five are spent", |s| s["letter_warnings"][0]["spent"] == 5).await;
     cluster.replace_leader().await;
@@ -195,7 +195,7 @@ async fn a_drop_of_all_letters_counts_the_spent_jobs_and_a_replay_goes_on_to_the
     let run = async |line: &str| one(&cluster, &Vec::from_iter(line.split(' '))).await;
     run("proxy create default w --max-deliveries 1").await;
     cluster.lines(&["pub", "default", "x", "--count", "200005", "--quiet"]).await;
-    let fail = "sub default --name w --ack nack --prefetch 4096 --max 200005 --raw";
+    let fail = "sub default --name w --ack nack --prefetch 4096 --until now --raw";
     assert!(cluster.run(&Vec::from_iter(fail.split(' '))).await.status.success());
     cluster.until("the rest is spent", |s| s["letter_warnings"][0]["spent"] == 100_005).await;
 
