@@ -111,7 +111,7 @@ browserTest("a token gets a lifetime, which a rotation keeps, changes or ends", 
 
   for (const [shown, typed, ms] of [["30 d", "30 d", 30 * 86_400_000], ["30 d", "1h 30m", 5_400_000], ["90 min", "", null]]) {
     await tab.open("users");
-    await pressInRow(tab, "guest", "Rotate token");
+    await pressInRow(tab, /^guest/, "Rotate token");
     assert.equal(await field(tab, "Token lifetime").inputValue(), shown);
     await tab.answer("Rotate", { "Token lifetime": typed });
     await tab.answer("Done");

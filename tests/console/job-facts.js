@@ -128,8 +128,8 @@ browserTest("a rate for each key is set in the form, and named when a job waits 
   const proxy = await queue("rated", ["one", "two"], { partitionkey: "tenant" });
   const tab = await open("channels/rated/qos");
   await tab.row("rate_limit_per_key").getByRole("button", { name: "Edit", exact: true }).click();
-  await tab.answer("Save", { Value: "1/60min" });
-  await tab.row("rate_limit_per_key").getByText("1/h", { exact: true }).waitFor();
+  await tab.answer("Save", { Value: "1/min" });
+  await tab.row("rate_limit_per_key").getByText("1/m", { exact: true }).waitFor();
   await pull(proxy);
   await tab.open(proxy);
   await tab.page.getByText(/1 waiting for their key's rate/).waitFor();

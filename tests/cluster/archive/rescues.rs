@@ -25,10 +25,14 @@ async fn save(live: &Cluster, from: &str) -> Vec<String> {
 
 /// Gives saved lines to a proxy, and asserts that the command says this.
 async fn rescue(live: &Cluster, lines: &[String], proxy: &str, expected: &str) {
+    rescue_with(live, lines, &format!("--only-proxy {proxy}"), expected).await;
+}
+
+async fn rescue_with(live: &Cluster, lines: &[String], flags: &str, expected: &str) {
     let file = live.path("orders.jsonl");
     std::fs::write(&file, lines.join("\n")).unwrap();
     let line = format!(
-        "pub orders --cloud-event --rescued --only-proxy {proxy} --quiet --output table --file {}",
+        "pub orders --cloud-event --rescued {flags} --quiet --output table --file {}",
         file.display()
     );
     let said = both(&live.run(&words(&line)).await);
@@ -129,8 +133,8 @@ async fn an_erasure_stops_a_rescue_that_is_under_way() {
         until(&live, "proxy show orders billing", json!({"pending": 1})).await;
         run(&live, "events erase orders --key dan --yes").await;
     };
-    let on_own_lane = "billing --lane own --timeout forever";
-    tokio::join!(rescue(&live, &saved, on_own_lane, "began during this run"), erase);
+    let on_own_lane = "--lane own --timeout forever";
+    tokio::join!(rescue_with(&live, &saved, on_own_lane, "began during this run"), erase);
 }
 
 #[tokio::test]
