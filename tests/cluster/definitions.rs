@@ -277,7 +277,7 @@ async fn a_file_that_exceeds_its_own_new_quota_needs_consent() {
     let quota = "[quotas.shop]\nchannels = ['shop.*']\nmax_channels = 1\n";
     write(&cluster, "all.toml", &format!("{quota}[channels.'shop.a']\n[channels.'shop.b']\n"));
     let refused = run(&cluster, "apply all.toml -o json", 3).await;
-    assert!(refused.contains("allows 1 channels, and the file adds 2"), "{refused}");
+    assert!(refused.contains("limit on channels is 1, and the file adds 2"), "{refused}");
     assert!(!run(&cluster, "export", 0).await.contains("shop"));
     run(&cluster, "apply all.toml --yes", 0).await;
     assert!(run(&cluster, "export", 0).await.contains("shop.b"));

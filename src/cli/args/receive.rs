@@ -71,8 +71,9 @@ pub struct Handling {
     /// A failed event comes again after the consumer's redelivery_delay. Without one, the pause
     /// doubles from a second to an hour, or to its redelivery_delay_max.
     ///
-    /// COMMAND and its children get SIGTERM, and SIGKILL two seconds later, if the job is cancelled
-    /// or loses its lease, at --job-timeout, and 25 seconds after a signal to stop.
+    /// COMMAND and its children get SIGTERM, and SIGKILL two seconds later, if the job is cancelled,
+    /// is settled by another client or loses its lease, at --job-timeout, and 25 seconds after a
+    /// signal to stop.
     ///
     /// The body is on stdin. The attributes are in the variables EVENT_CHANNEL, EVENT_SEQ,
     /// EVENT_DOMAIN, EVENT_TYPE, EVENT_NAME, EVENT_PRIORITY, EVENT_ACCEPTED, EVENT_DELIVERY,

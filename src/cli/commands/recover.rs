@@ -130,11 +130,12 @@ fn recovery_text(recovery: &Recovery, held: &Held, is_copy: bool, until_ms: Opti
 /// One line about a recovered or restored channel.
 pub fn channel(channel: &RecoveredChannel) -> String {
     format!(
-        "channel   {}: {} accepted, {} pending for {} durable consumers",
+        "channel   {}: {} accepted, {} pending for {} durable consumer{}",
         channel.name,
         output::events(channel.accepted),
         output::count(channel.pending),
-        channel.consumers
+        channel.consumers,
+        if channel.consumers == 1 { "" } else { "s" }
     )
 }
 

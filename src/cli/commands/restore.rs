@@ -141,7 +141,7 @@ fn text(report: &RestoreReport) -> String {
         lines.push(format!("{}{next}", recover::channel(channel)));
     }
     lines.push(
-        "          A reader that has saved a later position than that must be set back.".into(),
+        "          A reader that has saved that or a later position must be set back.".into(),
     );
     lines.extend(report.lost.iter().map(recover::lost));
     for limit in report.age_limits.iter().filter(|_| report.keeps_history) {

@@ -271,7 +271,7 @@ pub fn new_quotas(file: &File, cluster: &Cluster, plan: &Plan) -> Result<(), Fau
             let total = unread + count(&plan.result, spec, resource);
             if added > 0 && total > max {
                 let message = format!(
-                    "it allows {max} {resource}, and the file adds {added}, which makes {total}"
+                    "its limit on {resource} is {max}, and the file adds {added}, which makes {total}"
                 );
                 let hint =
                     "raise the limit; with --yes, all are created and no further ones can be";

@@ -173,7 +173,7 @@ impl Handler {
                         }
                         Outcome::Interrupted(Interruption::Cancelled) => {
                             notes::say(format_args!(
-                                "note: event {seq} was cancelled, so its command was ended"
+                                "note: event {seq} was cancelled, or another client has settled it, so its command was ended"
                             ));
                             continue;
                         }
