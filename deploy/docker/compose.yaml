@@ -7,7 +7,7 @@ x-settings: &settings
   AQUEDUCT_CLIENT_TOKEN_FILE: /run/secrets/client.token
   # The published ports are on loopback. See 'Turn on TLS' in docs/operate/containers.md.
   # With a certificate, .env must name the mode: the node refuses this value then, and does not fall back on clear text.
-  AQUEDUCT_TLS_MODE: ${AQUEDUCT_TLS_MODE:-off${AQUEDUCT_TLS_CERT_FILE:+ with a certificate}}
+  AQUEDUCT_TLS_MODE: ${AQUEDUCT_TLS_MODE:-off${AQUEDUCT_TLS_CERT_FILE:+ with a certificate, so set AQUEDUCT_TLS_MODE=required in .env}}
   # For commands: docker compose exec aqueduct-1 aqueduct status
   AQUEDUCT_TOKEN_FILE: /run/secrets/client.token
 
