@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use aqueduct::client::{
-    AdminClient, AdminError, AdminOptions, Client, JobPhase, JobStatus, Options, PublishOptions,
-    Queue, QueueError, QueueOptions, SubscribeOptions, Verdict,
+    AdminClient, AdminOptions, Client, JobPhase, JobStatus, Options, PublishOptions, Queue,
+    QueueOptions, SubscribeOptions, Verdict,
 };
 use aqueduct::types::{Event, Name};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -73,19 +73,6 @@ impl Jobs {
         }
     }
 
-    /// Waits until a new leader finds a job. With many jobs, it may need longer than a client waits to apply its log
-    /// and to build its index.
-    async fn until_found(&self, id: &str) {
-        let began = Instant::now();
-        while let Err(error) = self.queue.status(id).await {
-            let is_temporary = match &error {
-                QueueError::Admin(AdminError::Refused(why)) => why.code.retryable(),
-                other => matches!(other, QueueError::Admin(AdminError::Unreachable { .. })),
-            };
-            assert!(is_temporary && began.elapsed() < SOON * 5, "{error}");
-        }
-    }
-
     /// Each attempt as its number and its error.
     pub async fn history(&self, id: &str) -> String {
         let words = self.status(id).await.history.unwrap().into_iter().map(|attempt| {
@@ -136,7 +123,6 @@ async fn a_history_outlasts(others: u64, settings: &[&str]) {
     }
     last.unwrap().await.unwrap();
     cluster.replace_leader().await;
-    jobs.until_found("call-17").await;
     assert_eq!(jobs.history("call-17").await, expected);
     for node in &mut cluster.local.nodes {
         node.kill().await.unwrap();
@@ -145,7 +131,7 @@ async fn a_history_outlasts(others: u64, settings: &[&str]) {
     }
     let restarts = cluster.local.nodes.iter_mut().map(|node| node.restart());
     futures::future::try_join_all(restarts).await.unwrap();
-    jobs.until_found("call-17").await;
+    cluster.leader().await;
     assert_eq!(jobs.history("call-17").await, expected);
     assert_eq!(jobs.status("call-17").await.phase, JobPhase::Succeeded);
     assert_eq!(jobs.status("other-0").await.phase, JobPhase::Waiting);
