@@ -275,7 +275,8 @@ pub struct SubscribeOptions {
     /// The limit on unconfirmed verdicts, at which settling waits. Default: 65,536.
     pub unconfirmed_max: usize,
     /// The time limit for attaching and for leaving, and the time that a fetch waits for a server beyond
-    /// its own `wait`. Default: 30 s.
+    /// its own `wait`. While an attach request or a pull is unanswered, it starts again with each
+    /// delivery to this client. Default: 30 s.
     pub deadline: Duration,
 }
 

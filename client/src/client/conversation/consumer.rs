@@ -671,6 +671,21 @@ impl Consumer {
         self.fetch = Some(fetch.after(before));
     }
 
+    /// Restarts the wait for the answer to its pull, or to the first attach request, which is due at
+    /// `opened_by`.
+    pub(super) fn postpone(&mut self, opened_by: Option<&mut Duration>, now: Duration) {
+        let at = now.saturating_add(self.options.deadline);
+        if let Some(fetch) = &mut self.fetch {
+            fetch.postpone(at);
+        }
+        if let Some(opened_by) = opened_by
+            && self.attach_state == AttachState::Asked
+            && self.refusal.is_none()
+        {
+            *opened_by = at;
+        }
+    }
+
     /// The result of the fetch, once it has completed or timed out.
     pub fn fetched(&mut self) -> Option<Result<(), Rejection>> {
         let fetch = self.fetch.filter(Fetch::is_over)?;

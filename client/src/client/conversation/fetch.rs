@@ -82,6 +82,13 @@ impl Fetch {
         self.got += events;
     }
 
+    /// Waits at least until `at` for the answer to the open pull, unless an earlier one was refused.
+    pub fn postpone(&mut self, at: Duration) {
+        if self.stage == Stage::Asked && self.not_before.is_zero() {
+            self.give_up_at = self.give_up_at.max(at);
+        }
+    }
+
     /// Begins anew if a pull is unanswered, and returns whether one was.
     pub(super) fn restart_if_asked(&mut self) -> bool {
         let is_asked = self.stage == Stage::Asked;

@@ -171,7 +171,7 @@ impl Conversation {
                 Ok(())
             }
             ServerMessage::Attached(answer) => self.attached(answer),
-            ServerMessage::Deliver(delivered) => self.deliver(delivered),
+            ServerMessage::Deliver(delivered) => self.deliver(delivered, now),
             ServerMessage::PullDone(answer) => self.pull_done(answer, now),
             ServerMessage::SettleConfirmed(answer) => self.settle_confirmed(answer, now),
             ServerMessage::Closed(closed) => self.closed(closed, now),
@@ -368,7 +368,11 @@ impl Conversation {
         Ok(())
     }
 
-    fn deliver(&mut self, delivered: Deliver) -> Result<(), ProtocolViolation> {
+    fn deliver(&mut self, delivered: Deliver, now: Duration) -> Result<(), ProtocolViolation> {
+        // The server writes in order, so its answers to any consumer may wait behind these events.
+        for (key, consumer) in &mut self.consumers {
+            consumer.postpone(self.openings.get_mut(key), now);
+        }
         let key = Key(delivered.consumer);
         // Deliveries can still arrive for a consumer that was just released.
         let Some(consumer) = self.consumers.get_mut(&key) else { return Ok(()) };

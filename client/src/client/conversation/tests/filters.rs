@@ -200,6 +200,28 @@ fn a_fetch_continues_through_a_move() {
 }
 
 #[test]
+fn a_pull_and_an_attach_wait_behind_the_deliveries_of_another_consumer() {
+    let mut scene = Scene::working(Mode::Pull);
+    scene.take();
+    scene.consumer().fetch(10, 1000, NOW);
+    let options = SubscribeOptions::durable(name("w"));
+    let deadline = options.deadline;
+    let second = scene.conversation.subscribe(Name::default_channel(), options, Mode::Pull, NOW);
+    scene.said();
+    let (consumer, events) = (second.0 + 1, vec![delivery(4, 1)]);
+    let other = Deliver { consumer, tenure: attached().tenure, events };
+    scene.conversation.message(other.into(), deadline - MS);
+
+    for (now, code) in [(deadline, None), (deadline * 2, Some(Code::NoLeader))] {
+        scene.conversation.tick(now);
+        let fetched = scene.consumer().fetched();
+        assert_eq!(fetched.map(|result| result.unwrap_err().code), code);
+        let failed = scene.conversation.consumer(second).unwrap().failed();
+        assert_eq!(failed.map(|rejection| rejection.code), code);
+    }
+}
+
+#[test]
 fn a_deleted_proxy_ends_its_consumer_even_if_its_successor_was_moved() {
     for is_connected in [true, false] {
         let mut scene = Scene::working(Mode::Push);
