@@ -20,7 +20,8 @@ pub struct EventsBlock {
 
 impl EventsBlock {
     /// Validates an untrusted block. It must hold exactly `count` well-formed events of at most
-    /// `event_bytes_max` bytes each without their routes, and `count` must be 1 to [`limits::FRAME_EVENTS_MAX`].
+    /// `event_bytes_max` bytes each, and `count` must be 1 to [`limits::FRAME_EVENTS_MAX`]. Of an event with
+    /// a route, only the body counts.
     pub fn check(
         bytes: Bytes,
         count: u32,
@@ -121,15 +122,16 @@ fn event_at(
     let check = |max| EventBytes::check(block.slice(start..end), max);
     check(max).or_else(|error| {
         let event = check(limits::EVENT_BYTES_CEILING).ok();
-        let fitting = event.filter(|event| fits_without_route(event, max));
+        let fitting = event.filter(|event| fits_as_bridged(event, max));
         fitting.ok_or(WireError::Event { position, error })
     })
 }
 
-/// Whether only its route takes an event beyond `max`. A bridge adds the route, so if it counted, the largest
-/// events could not reach a cluster with the same limit.
-pub(crate) fn fits_without_route(event: &EventBytes, max: usize) -> bool {
-    event.is_routed() && event.len() <= limits::EVENT_BYTES_CEILING && event.unrouted().len() <= max
+/// Whether an event came over a bridge, and its body is within `max`. A bridge adds the route, and the header
+/// of an SQS message did not count at its source. If they counted, the largest events could not reach a
+/// cluster with the same limit.
+pub(crate) fn fits_as_bridged(event: &EventBytes, max: usize) -> bool {
+    event.is_routed() && event.len() <= limits::EVENT_BYTES_CEILING && event.body().len() <= max
 }
 
 /// Collects events into a block.

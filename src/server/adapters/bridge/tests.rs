@@ -256,10 +256,16 @@ async fn what_is_refused_for_good_becomes_a_dead_letter_and_the_rest_goes_on() {
 }
 
 #[tokio::test]
-async fn the_route_of_an_event_does_not_count_towards_its_size() {
+async fn only_the_body_of_a_bridged_event_counts_towards_its_size() {
     let rig = Rig::new(500, &[Direction::Export]).await;
-    let room = 500 - Event::of_body("").encode().unwrap().len();
-    rig.publish(&[&"x".repeat(room), &"x".repeat(room + 1)]).await;
+    // As in a message of SQS, the header comes on top of the largest body.
+    let event = |bytes: usize| {
+        let mut event = Event::of_body("x".repeat(bytes));
+        event.header.variable.push(("id".into(), Value::Text("a".repeat(36))));
+        event
+    };
+    let lane = rig.supplier.publisher(Name::default_channel(), LaneChoice::Fresh).await.unwrap();
+    lane.publish_all(&[500, 501].map(event)).await.unwrap();
     rig.here.until("all is settled", |facts| waiting(facts) == 0).await;
     assert_eq!(rig.there.facts.read(accepted), 1);
 }

@@ -72,6 +72,18 @@ impl Outgoing {
         (self.message_body.as_ref().map_or(0, String::len) + attributes) as u64
     }
 
+    /// Refuses a body beyond the nodes' limit. The connection's limit is higher, to leave room for the header.
+    pub fn check_body(&self, event_bytes_max: usize) -> Result<()> {
+        let bytes = self.message_body.as_ref().map_or(0, String::len);
+        if bytes > event_bytes_max {
+            return Err(Kind::InvalidValue.says(format!(
+                "The message body has {bytes} bytes, and event_bytes_max is {event_bytes_max}. \
+                 Send a reference to the data, or raise that setting of the nodes."
+            )));
+        }
+        Ok(())
+    }
+
     /// Checks what a FIFO queue requires. A failure refuses a whole batch, as in SQS.
     pub fn check_fifo(&self, queue: &Queue) -> Result<()> {
         if queue.is_fifo() && self.message_group_id.is_none() {
@@ -309,4 +321,16 @@ fn is_wanted(patterns: &[String], name: &str) -> bool {
         Some(prefix) => name.starts_with(prefix),
         None => ["All", "*", name].contains(&pattern.as_str()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_is_limited_by_event_bytes_max() {
+        let message: Outgoing = serde_json::from_value(json!({ "MessageBody": "four" })).unwrap();
+        assert!(message.check_body(4).is_ok());
+        assert!(message.check_body(3).is_err());
+    }
 }

@@ -40,12 +40,15 @@ async fn send(
 ) -> Result<Vec<Result<Sent>>> {
     messages.iter().flatten().try_for_each(|message| message.check_fifo(queue))?;
     let user = call.caller.principal().name();
+    let event_bytes_max = call.caller.api().options().event_bytes_max;
     let checked: Vec<_> = messages
         .into_iter()
         .enumerate()
         .map(|(position, message)| {
             let place = call.request_id.map(|id| format!("{user} {id} {position}"));
-            message?.traced(call.trace.clone()).into_event(queue, place.as_deref())
+            let message = message?;
+            message.check_body(event_bytes_max)?;
+            message.traced(call.trace.clone()).into_event(queue, place.as_deref())
         })
         .collect();
     let events: Vec<_> = checked.iter().flatten().map(|(event, _)| event.clone()).collect();
