@@ -84,7 +84,9 @@ impl AdminContext {
             if let Some(old) = machine.bridge(&name).map(Bridge::spec) {
                 let mut servers = update.servers.as_ref().unwrap_or(&old.servers).clone();
                 servers.retain(|server| old.token.is_empty() || !old.servers.contains(server));
-                check_schemes(machine, &servers, update.token.as_ref().unwrap_or(&old.token))?;
+                let token = update.token.as_ref().unwrap_or(&old.token);
+                check_schemes(machine, &servers, token)?;
+                check_dropped_schemes(&old.servers, &servers, token)?;
             }
             Ok(Command::UpdateBridge { bridge: id_of(machine, &name)?, update: Box::new(update) })
         }))
@@ -363,6 +365,25 @@ fn check_schemes(machine: &Machine, servers: &[String], token: &str) -> Result<(
     Ok(())
 }
 
+/// Refuses an address that has only lost its `tcp://`, and so would mean TLS. An export of 0.6.0 has such
+/// addresses, and would stop the bridge. Keeping `tcp://` could leave a token in clear against the caller's wish.
+fn check_dropped_schemes(old: &[String], new: &[String], token: &str) -> Result<(), Rejection> {
+    let was_plain = |server: &&String| {
+        !parse::is_loopback(server) && old.contains(&format!("{}://{server}", Scheme::Tcp))
+    };
+    match new.iter().find(was_plain) {
+        Some(server) if !token.is_empty() => {
+            let message = format!(
+                "the bridge reaches {server} in clear, and that address without tcp:// means TLS, \
+                 which can stop the bridge"
+            );
+            let hint = format!("write tcp://{server} to go on in clear, or tls://{server} for TLS");
+            Err(Rejection::new(Code::BadRequest, message).hint(hint))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn id_of(machine: &Machine, name: &Name) -> Result<BridgeId, Rejection> {
     machine.bridge(name).map(Bridge::id).ok_or_else(|| unknown_bridge(name))
 }
@@ -370,4 +391,22 @@ fn id_of(machine: &Machine, name: &Name) -> Result<BridgeId, Rejection> {
 fn unknown_bridge(name: &Name) -> Rejection {
     Rejection::new(Code::UnknownBridge, format!("there is no bridge '{name}'"))
         .hint(concat!("list them with ", advice!(bridge_ls)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Only checked: nothing dials.
+    #[test]
+    fn a_plain_address_changes_to_tls_only_with_its_scheme() {
+        let old = ["tcp://hub:1", "tcp://127.0.0.1:1"].map(String::from);
+        let check = |new: &str, token: &str| check_dropped_schemes(&old, &[new.into()], token);
+        let hint = check("hub:1", "secret").unwrap_err().hint;
+        assert!(hint.contains("tcp://hub:1") && hint.contains("tls://hub:1"), "{hint}");
+        for new in ["tcp://hub:1", "tls://hub:1", "other:1", "127.0.0.1:1"] {
+            assert!(check(new, "secret").is_ok(), "{new}");
+        }
+        assert!(check("hub:1", "").is_ok());
+    }
 }
