@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::Settings;
 use super::check_adapters::check_adapters;
-use super::check_cluster::check_cluster;
+use super::check_cluster::{check_cluster, check_saved_peers};
 use super::check_tls::check_tls;
 use crate::core::oidc::OidcSettings;
 use crate::node::known_peers;
@@ -57,7 +57,12 @@ impl fmt::Display for Finding {
 /// Checks `settings`, reading but never changing the file system. Returns the findings, most severe
 /// first; checks of addresses and files also report success.
 pub fn check_settings(settings: &Settings) -> Vec<Finding> {
-    check_all(settings, Level::Error)
+    let mut findings = check_all(settings, Level::Error);
+    if let Some(error) = check_saved_peers(settings) {
+        findings.retain(|other| other.level > Level::Ok || other.key != error.key);
+        findings.insert(0, error);
+    }
+    findings
 }
 
 /// Like [`check_settings`], for a node that starts or reloads. An advertised address that nobody can dial

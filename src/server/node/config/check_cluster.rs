@@ -4,7 +4,8 @@ use std::cell::LazyCell;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use super::check::{Findings, is_loopback, is_remote};
-use super::{Level, Settings};
+use super::{Finding, Level, Settings};
+use crate::node::known_peers;
 use crate::node::listeners::{self, Listener};
 use crate::types::parse;
 
@@ -21,6 +22,17 @@ impl Settings {
     /// The setting by which a node that stays alone has founded its cluster.
     pub(crate) fn founding_key(&self) -> &'static str {
         if self.bootstrap { "bootstrap" } else { "initial_cluster" }
+    }
+
+    /// Why the node does not start if its cluster has other members; `None` if it may have some.
+    pub(crate) fn objection_to_peers(&self) -> Option<String> {
+        let first = if self.bootstrap { "remove `bootstrap`, and " } else { "" };
+        self.stays_alone().then(|| {
+            format!(
+                "this node's cluster has other members, so the node would found a second cluster if it \
+                 lost its disk: {first}list the peer addresses of all nodes in `initial_cluster`"
+            )
+        })
     }
 
     /// The peer address that the node goes by: the advertised one, or else the IP address that it binds.
@@ -59,6 +71,21 @@ pub(super) fn check_cluster(settings: &Settings, undialable: Level, findings: &m
         findings.warn("join", format!("'{address}' does not resolve to HOST:PORT now"));
     }
     check_founders(&settings.founders(), &config, findings);
+}
+
+/// The error of a node that must stay alone, and has saved the addresses of other members. A node that
+/// starts goes by its log instead, because that file stays when the last other member is removed.
+pub(super) fn check_saved_peers(settings: &Settings) -> Option<Finding> {
+    let why = settings.objection_to_peers()?;
+    let peers = known_peers::read(&settings.data_dir);
+    (!peers.is_empty()).then(|| {
+        let message = format!(
+            "{why}. The file `members` in {} lists {}; delete it only if the cluster has removed them all",
+            settings.data_dir.display(),
+            peers.join(", ")
+        );
+        Finding { level: Level::Error, key: settings.founding_key().into(), message }
+    })
 }
 
 /// What a text is instead of a host or an address, if that is plain to see.
@@ -235,6 +262,21 @@ mod tests {
         ] {
             assert_eq!(settings(given).stays_alone(), stays_alone, "{given}");
         }
+    }
+
+    /// Only checked: nothing listens or dials.
+    #[test]
+    fn a_node_that_must_stay_alone_fails_the_check_if_it_has_other_members() {
+        let dir = tempfile::tempdir().unwrap();
+        let levels = |given| {
+            let found =
+                check_settings(&Settings { data_dir: dir.path().into(), ..settings(given) });
+            Vec::from_iter(found.iter().filter(|f| f.key == "bootstrap").map(|f| f.level))
+        };
+        assert_eq!(levels("bootstrap=true peer=0.0.0.0:7401"), [Level::Ok]);
+        crate::node::known_peers::write(dir.path(), &["n2:7401".into()]).unwrap();
+        assert_eq!(levels("bootstrap=true peer=0.0.0.0:7401"), [Level::Error]);
+        assert!(levels("bootstrap=true").is_empty());
     }
 
     #[test]

@@ -133,15 +133,10 @@ pub async fn find_cluster(
 
 /// Refuses a node that has other members, and would found a second cluster if it lost its disk.
 pub fn check_may_have_peers(settings: &Settings) -> Result<(), NodeError> {
-    if !settings.stays_alone() {
-        return Ok(());
+    match settings.objection_to_peers() {
+        Some(why) => Err(bad_setting(settings.founding_key(), why)),
+        None => Ok(()),
     }
-    let first = if settings.bootstrap { "remove `bootstrap`, and " } else { "" };
-    let why = format!(
-        "this node's cluster has other members, so the node would found a second cluster if it lost its \
-         disk: {first}list the peer addresses of all nodes in `initial_cluster`"
-    );
-    Err(bad_setting(settings.founding_key(), why))
 }
 
 fn found(context: &NodeContext) -> Admission {
