@@ -24,7 +24,7 @@ use crate::core::access::{
 };
 use crate::core::machine::KeyRecord;
 use crate::support::metrics::Sample;
-use crate::types::{Name, Rejection, TokenDigest};
+use crate::types::{Code, Name, Rejection, TokenDigest};
 use crate::wire::{ClientOrigin, Hello, Service};
 
 /// How long a request that lacks a right waits for entries that are not applied yet.
@@ -114,6 +114,7 @@ pub fn run(context: &NodeContext, services: Arc<Services>) -> impl Future<Output
         authenticator: Box::new(Tokens {
             services: Some(services),
             credentials: context.ports.credentials.clone(),
+            is_starting: false,
         }),
     });
     let installed = Installed(context.ports.api.clone());
@@ -134,7 +135,11 @@ fn without_token(config: &Settings) -> WithoutToken {
 }
 
 /// Refuses a request for `/metrics` unless it is a monitor's, also while the node is out of service.
-pub async fn admit_monitor(ports: &Ports, request: &Parts) -> Result<(), Rejection> {
+pub async fn admit_monitor(
+    ports: &Ports,
+    request: &Parts,
+    is_starting: bool,
+) -> Result<(), Rejection> {
     if let Some(routes) = ports.api.routes() {
         let options = routes.api().options();
         return api::admit_monitor(&*options.authenticator, options.without_token, request).await;
@@ -142,7 +147,7 @@ pub async fn admit_monitor(ports: &Ports, request: &Parts) -> Result<(), Rejecti
     let settings = ports.credentials.settings();
     // It may resolve a name.
     let rule = tokio::task::spawn_blocking(move || without_token(&settings)).await;
-    let tokens = Tokens { services: None, credentials: ports.credentials.clone() };
+    let tokens = Tokens { services: None, credentials: ports.credentials.clone(), is_starting };
     api::admit_monitor(&tokens, rule.unwrap_or(WithoutToken::Nobody), request).await
 }
 
@@ -150,6 +155,8 @@ struct Tokens {
     /// `None` while the node is out of service. It then knows only root and the monitors.
     services: Option<Arc<Services>>,
     credentials: Credentials,
+    /// Without `services`: whether the node is about to get them, and is not quarantined or full.
+    is_starting: bool,
 }
 
 impl Authenticator for Tokens {
@@ -177,7 +184,8 @@ impl Authenticator for Tokens {
         Box::pin(async move {
             let digest = TokenDigest::of_user(token).ok_or_else(unknown_user)?;
             let Some(services) = &self.services else {
-                return known_monitors::find(self.credentials.settings().data_dir, digest).await;
+                let dir = self.credentials.settings().data_dir;
+                return known_monitors::find(dir, digest, self.is_starting).await;
             };
             let hello = Hello::new(Service::Data, "http");
             let hello = Hello { token: token.into(), member: Some(digest), ..hello };
@@ -199,7 +207,8 @@ impl Authenticator for Tokens {
             let tokens = InternalTokens::default();
             let sign_in = verify_jwt(self.credentials.issuers(), &tokens, jwt).await?;
             let dir = self.credentials.settings().data_dir;
-            let monitor = known_monitors::find_user(dir, &sign_in.internal).await?;
+            let monitor =
+                known_monitors::find_user(dir, &sign_in.internal, self.is_starting).await?;
             Ok((monitor, sign_in))
         })
     }
@@ -227,6 +236,21 @@ impl Authenticator for Tokens {
             }
         };
         Box::pin(async move { tokio::time::timeout(CATCH_UP_MAX, applied).await.unwrap_or(()) })
+    }
+
+    fn check_caught_up(&self) -> Result<(), Rejection> {
+        let has_caught_up = self.services.as_ref().is_some_and(|services| {
+            let (replica, now) = (&services.node.replica, services.admin_context.leadership());
+            let follows = now.leader.as_ref().is_some_and(|leader| leader.id != now.me);
+            let missed_until = replica.participation().missed_until.filter(|_| follows);
+            now.tenure.is_some() || missed_until.is_some_and(|end| replica.status().applied >= end)
+        });
+        if has_caught_up {
+            return Ok(());
+        }
+        let message =
+            "this node has not caught up with a leader, and cannot verify the access key yet";
+        Err(Rejection::new(Code::NoLeader, message).hint("try again, or use another node"))
     }
 }
 

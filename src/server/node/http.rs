@@ -37,6 +37,7 @@ use crate::support::log::debug;
 use crate::support::tls::{AcceptError, Port, TlsMode};
 use crate::transport::Listener;
 use crate::types::limits;
+use crate::types::unstable::NodeTrouble;
 
 const NEEDS_TLS: &str = "this port requires TLS: use https://";
 /// A connection without an authenticated request takes no further requests after this time.
@@ -250,7 +251,8 @@ impl HttpServer {
 
     /// The whole page or a refusal. A shorter page would silence the alerts.
     async fn metrics(&self, request: &Parts, peer: &Peer) -> Response {
-        if let Err(why) = super::api::admit_monitor(&self.ports, request).await {
+        let trouble = self.health.ready().err().and_then(|why| NodeTrouble::of(&why));
+        if let Err(why) = super::api::admit_monitor(&self.ports, request, trouble.is_none()).await {
             if !why.code.retryable() {
                 self.ports.access.log.refused(None, &peer.addr, "read the metrics", &why);
             }

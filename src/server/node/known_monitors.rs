@@ -83,24 +83,39 @@ fn admits(text: &str, token: &TokenDigest, now: Duration) -> bool {
 }
 
 /// A monitor, if the file in `dir` lists this token and it has not ended.
-pub async fn find(dir: PathBuf, token: TokenDigest) -> Result<Principal, Rejection> {
+pub async fn find(
+    dir: PathBuf,
+    token: TokenDigest,
+    is_starting: bool,
+) -> Result<Principal, Rejection> {
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-    monitor_if(dir, token, |text| admits(text, &token, now)).await
+    monitor_if(dir, token, is_starting, |text| admits(text, &token, now)).await
 }
 
 /// A monitor, if the file in `dir` lists the user of a verified JWT.
-pub async fn find_user(dir: PathBuf, token: &InternalToken) -> Result<Principal, Rejection> {
+pub async fn find_user(
+    dir: PathBuf,
+    token: &InternalToken,
+    is_starting: bool,
+) -> Result<Principal, Rejection> {
     let wanted = user_line(&token.signed_in.user);
-    monitor_if(dir, token.digest, |text| text.lines().any(|line| line == wanted)).await
+    monitor_if(dir, token.digest, is_starting, |text| text.lines().any(|line| line == wanted)).await
 }
 
+/// A node that is starting will soon know more than the file, and one without the file knows nothing.
+/// Neither calls a token wrong.
 async fn monitor_if(
     dir: PathBuf,
     token: TokenDigest,
+    is_starting: bool,
     is_listed: impl FnOnce(&str) -> bool,
 ) -> Result<Principal, Rejection> {
-    let text = spawn_blocking(move || read(&dir)).await;
-    if !text.is_ok_and(|text| is_listed(&text)) {
+    let text = spawn_blocking(move || read(&dir)).await.unwrap_or_default();
+    if !is_listed(&text) {
+        if is_starting || text.is_empty() {
+            let message = "this node is not ready, and cannot verify the token yet";
+            return Err(Rejection::new(Code::NoLeader, message).hint("try again; /readyz says why"));
+        }
         let message =
             "this node is out of service, and knows no monitor with this token, or it has expired";
         return Err(Rejection::new(Code::Unauthorized, message)
@@ -121,6 +136,20 @@ fn read(dir: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_node_that_cannot_know_a_token_asks_to_try_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let [listed, other] = [1, 2].map(|byte| TokenDigest::of_new_user([byte; 32]).1);
+        let refusal = async |token: TokenDigest, is_starting: bool| {
+            find(dir.path().into(), token, is_starting).await.err().map(|why| why.code)
+        };
+        assert_eq!(refusal(listed, false).await, Some(Code::NoLeader));
+        std::fs::write(dir.path().join(PATH), line(&listed, None)).unwrap();
+        assert_eq!(refusal(listed, true).await, None);
+        assert_eq!(refusal(other, true).await, Some(Code::NoLeader));
+        assert_eq!(refusal(other, false).await, Some(Code::Unauthorized));
+    }
 
     #[test]
     fn a_listed_token_is_admitted_until_its_end() {

@@ -119,6 +119,11 @@ pub trait Authenticator: Send + Sync + 'static {
     fn origins(&self) -> AllowedOrigins;
     /// Waits briefly until this node has applied the log entries that it has.
     fn catch_up(&self) -> BoxFuture<'_, ()>;
+    /// Fails while this node has no leader, or lacks entries that it has missed. It cannot tell then that
+    /// an access key does not exist.
+    fn check_caught_up(&self) -> Result<(), Rejection> {
+        Ok(())
+    }
 }
 
 /// What the API needs of its node.

@@ -66,7 +66,11 @@ async fn key_of<'a>(
     if record.is_none() {
         // It may have been added a moment ago, through another node.
         authenticator.catch_up().await;
+        let caught_up = authenticator.check_caught_up();
         record = find(&signature);
+        if record.is_none() {
+            caught_up?;
+        }
     }
     // The id is not quoted, because people swap it with the secret.
     let unknown =
