@@ -315,6 +315,14 @@ fn late() -> Rejection {
 }
 
 fn malformed(error: &FrameError) -> Rejection {
+    // The first bytes of a TLS handshake read as the length of a frame that is too large for a hello.
+    if let FrameError::Oversized { bytes, .. } = error
+        && matches!(bytes.to_le_bytes(), [0x16, 0x03, 0x01..=0x04, ..])
+    {
+        return Rejection::new(Code::BadRequest, "the caller speaks TLS, and TLS is off on this node").hint(
+            "give the node tls_cert_file and tls_key_file, and no tls_mode = \"off\"; or write tcp:// before the address that the caller dials",
+        );
+    }
     Rejection::new(Code::BadRequest, format!("the first frame is malformed: {error}")).hint(
         "speak the Aqueduct protocol, with a token of at most 16 KiB; health checks belong to the http port",
     )

@@ -169,6 +169,16 @@ async fn garbage_is_refused_and_disturbs_nobody() {
 }
 
 #[tokio::test]
+async fn a_tls_handshake_at_a_plain_port_is_named() {
+    let handshake: [u8; 12] = [0x16, 0x03, 0x01, 0x02, 0, 0x01, 0, 0x01, 0xfc, 0x03, 0x03, 0];
+    for (bytes, wanted) in [(handshake, "speaks TLS"), ([0xff; 12], "is malformed")] {
+        let mut frames = FrameReader::new(&bytes[..], limits::HANDSHAKE_BYTES_MAX);
+        let refusal = malformed(&frames.read().await.unwrap_err());
+        assert!(refusal.message.contains(wanted), "{refusal}");
+    }
+}
+
+#[tokio::test]
 async fn beyond_the_limit_callers_are_turned_away() {
     let (addr, _listener) = listen(1).await;
     let stream = TcpNet.dial(&addr).await.unwrap();
