@@ -32,7 +32,7 @@ pub enum Cause {
     UnknownWebhook { name: Name },
     /// No host is in the pool `name`.
     UnknownPool { name: Name },
-    /// The setting `webhook_allow` lacks `host`, which is a name or an IP address.
+    /// The setting `webhook_allow` lacks `host`, which is a name or an IP address, with its port.
     WebhookNotAllowed { host: String },
     /// The change would lose events as a side effect, and the request does not accept that.
     NeedsConsent,

@@ -75,7 +75,7 @@ impl AllowList {
                     "{host} resolves to {ip}, and a name in webhook_allow allows only public \
                      addresses"
                 );
-                Err(refusal(&message, &ip.to_string()))
+                Err(refusal(&message, &ip.to_string(), port))
             }
             (true, _) => Err(self.unlisted(host, port)),
         }
@@ -101,7 +101,7 @@ impl AllowList {
             true => format!("webhook_allow is empty, so {host} is not called"),
             false => format!("port {port} of {host} is not in webhook_allow"),
         };
-        refusal(&message, host)
+        refusal(&message, host, port)
     }
 
     fn for_port(&self, port: u16) -> impl Iterator<Item = &Hosts> {
@@ -110,8 +110,11 @@ impl AllowList {
     }
 }
 
-fn refusal(message: &str, missing: &str) -> Rejection {
-    Cause::WebhookNotAllowed { host: missing.into() }.rejection_with(message)
+/// Its hint has the entry that allows only this host and port.
+fn refusal(message: &str, host: &str, port: u16) -> Rejection {
+    let entry =
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    Cause::WebhookNotAllowed { host: entry }.rejection_with(message)
 }
 
 /// The addresses of a host that needs no lookup.

@@ -65,9 +65,19 @@ fn only_allowed_addresses_are_selected_and_a_refusal_names_the_missing_entry() {
     let names = list("shop.example");
     assert_eq!(names.select("shop.example", 80, &ips).unwrap(), [SocketAddr::new(ips[1], 80)]);
     let refusal = format!("{:?}", names.select("shop.example", 80, &ips[..1]).unwrap_err());
-    assert!(refusal.contains("only public") && refusal.contains(r#"\"10.0.0.1\""#), "{refusal}");
+    assert!(refusal.contains("only public") && refusal.contains(r#"\"10.0.0.1:80\""#), "{refusal}");
     assert!(names.check_host("other.example", 80).is_err(), "it is not even looked up");
     assert!(list("10.0.0.0/8").check_host("other.example", 80).is_ok());
+}
+
+#[test]
+fn the_entry_in_a_hint_allows_its_port_and_no_other() {
+    for host in ["shop.example", "localhost", "10.0.0.1", "::1"] {
+        let hint = list("").check_host(host, 9000).unwrap_err().hint;
+        let followed = list(hint.split('"').nth(1).unwrap());
+        assert!(followed.check_host(host, 9000).is_ok(), "{hint}");
+        assert!(followed.check_host(host, 22).is_err(), "{hint}");
+    }
 }
 
 #[test]
