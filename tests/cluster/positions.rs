@@ -73,9 +73,9 @@ async fn commands_say_what_a_position_or_a_retention_means() {
         ("qos set c retention=7", 64, "write the unit"),
         ("qos set c retention=86400", 64, "write the unit"),
         ("qos validate c retention=86400", 64, "write the unit"),
-        ("channel show c", 0, "history      every event for 7days\n"),
+        ("channel show c", 0, "history      every event for 7d\n"),
         ("qos set c history_events=500", 0, "history_events"),
-        ("channel show c", 0, "history      500 events, and nothing older than 7days\n"),
+        ("channel show c", 0, "history      500 events, and nothing older than 7d\n"),
     ] {
         let output = cluster.run(&line.split(' ').collect::<Vec<_>>()).await;
         let said = both(&output);

@@ -64,6 +64,20 @@ pub fn duration(text: &str) -> Result<Duration, ParseError> {
     }
 }
 
+/// Writes a duration as [`duration`] reads it: `250ms`, `1h 30m`, `7d`. It uses no months or years, whose
+/// lengths vary.
+#[doc(hidden)]
+pub fn format_duration(duration: Duration) -> String {
+    const DAY_SECONDS: u64 = 86_400;
+    let days = duration.as_secs() / DAY_SECONDS;
+    let rest = Duration::new(duration.as_secs() % DAY_SECONDS, duration.subsec_nanos());
+    match days {
+        0 => humantime::format_duration(rest).to_string(),
+        _ if rest.is_zero() => format!("{days}d"),
+        _ => format!("{days}d {}", humantime::format_duration(rest)),
+    }
+}
+
 /// Parses a [`duration`] into milliseconds, rounding up. A bare number is milliseconds.
 pub fn millis(text: &str) -> Result<u64, ParseError> {
     if let Ok(millis) = text.trim().parse() {

@@ -54,7 +54,8 @@ impl std::fmt::Display for ExpiredOnArrival {
         match Duration::from_secs(self.ahead_ms / 1000) {
             Duration::ZERO => write!(f, ", as on its leader's clock"),
             ahead => {
-                write!(f, ", {} ahead of its leader's clock", humantime::format_duration(ahead))
+                let ahead = aqueduct_types::parse::format_duration(ahead);
+                write!(f, ", {ahead} ahead of its leader's clock")
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, output, values};
 use crate::types::unstable::is_attempts;
-use crate::types::{Code, EventType, Level, QosKey, QosSetting, advice};
+use crate::types::{Code, EventType, Level, QosKey, QosSetting, advice, parse};
 use crate::wire::admin::{
     Answer, ChannelFilters, ChannelListing, ChannelReport, LabelChanges, OfferedType, OfferedTypes,
     RecordsReport,
@@ -139,7 +139,7 @@ fn history_text(channel: &ChannelReport) -> String {
     };
     let (events, bytes) =
         (output::count(channel.history_events), output::bytes(channel.history_bytes));
-    let age = humantime::format_duration(Duration::from_millis(channel.history_age_ms));
+    let age = parse::format_duration(Duration::from_millis(channel.history_age_ms));
     let size = match (applies(QosKey::HISTORY_EVENTS), applies(QosKey::HISTORY_BYTES)) {
         (true, true) => format!("{events} events or {bytes}, whichever is less"),
         (true, false) => format!("{events} events"),

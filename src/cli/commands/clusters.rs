@@ -16,7 +16,7 @@ use crate::support::interrupt::Interrupts;
 use crate::support::new_token::{Holder, NewToken};
 use crate::support::token::{self, write_line};
 use crate::support::{connect, output};
-use crate::types::{ChannelSet, Code, MemberCluster, Name, TokenDigest, advice};
+use crate::types::{ChannelSet, Code, MemberCluster, Name, TokenDigest, advice, parse};
 use crate::wire::admin::{
     Answer, BridgeLag, ClusterEntry, ClusterList, ClusterReport, MemberDetailList, MemberDetails,
 };
@@ -57,7 +57,7 @@ pub async fn run(common: &Common, command: &Clusters) -> Result<Exit, Failure> {
             let request = admin.rotate_cluster(name, token.digest, overlap_ms).boxed_local();
             let done = |member: &MemberDetails| {
                 let old = member.old_token_until_ms.map_or("no longer works".into(), |until| {
-                    let (left, until) = (humantime::format_duration(overlap), output::time(until));
+                    let (left, until) = (parse::format_duration(overlap), output::time(until));
                     format!("works for {left} more, until {until}")
                 });
                 format!("{name} has a new token. The old one {old}.")

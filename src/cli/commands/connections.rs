@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::args::{Common, Connections};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
+use crate::types::parse;
 use crate::wire::admin::{ConnectionConsumer, ConnectionReport};
 
 /// The most channels that a cell of the table names.
@@ -74,7 +75,7 @@ fn row(connection: &ConnectionReport) -> Vec<String> {
     let mut cells = Vec::from([id, user, name, addr, adapter, kind].map(String::clone));
     cells.extend([
         via.map_or(node.to_string(), |via| format!("{node} via {via}")),
-        humantime::format_duration(Duration::from_secs(connection.age_ms / 1000)).to_string(),
+        parse::format_duration(Duration::from_secs(connection.age_ms / 1000)),
         first_few(lanes, connection.lanes),
         first_few(consumers, connection.consumers),
         output::count(connection.in_flight),

@@ -15,7 +15,7 @@ use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{confirm, connect, output};
 use crate::types::limits::SCHEDULE_EVENT_BYTES_MAX;
-use crate::types::{CloudDefaults, Event, advice};
+use crate::types::{CloudDefaults, Event, advice, parse};
 use crate::wire::admin::{Answer, ScheduleReport, ScheduleSpec};
 
 /// One schedule, as the HTTP API shows it.
@@ -213,7 +213,7 @@ fn list_text(schedules: &[ScheduleReport]) -> String {
 fn schedule_text(report: &ScheduleReport) -> String {
     let ScheduleReport { channel, name, schedule, zone, fired, missed, overlapped, .. } = report;
     let overlap = if report.no_overlap { ", without overlap" } else { "" };
-    let deadline = report.deadline_ms.map(Duration::from_millis).map(humantime::format_duration);
+    let deadline = report.deadline_ms.map(Duration::from_millis).map(parse::format_duration);
     let deadline = deadline.map(|late| format!(", with a deadline of {late}")).unwrap_or_default();
     let mut lines = vec![format!(
         "schedule {name} of {channel} is {}: {schedule} in {zone}{overlap}{deadline}",

@@ -16,7 +16,7 @@ use crate::server::reports::{
 use crate::support::connect::Admin;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{confirm, connect, output};
-use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, advice, limits};
+use crate::types::{EventBytes, Name, Seq, SeqRange, SeqRanges, advice, limits, parse};
 use crate::wire::admin::{
     Answer, DeadLetterDetail, DeadLetterFilter, DeadLetterOutcome, DeadLetterReport,
     DeadLetterResult, DeadLettersDone, DeadLettersFound,
@@ -184,7 +184,7 @@ fn consumer(letter: &DeadLetterReport) -> String {
 }
 
 fn age(letter: &DeadLetterReport) -> String {
-    humantime::format_duration(Duration::from_secs(letter.age_ms / 1000)).to_string()
+    parse::format_duration(Duration::from_secs(letter.age_ms / 1000))
 }
 
 /// Formats a dead letter as JSON, in the shape of a received event, and as text.

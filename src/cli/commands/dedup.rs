@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::support::connect::Admin;
 use crate::support::exit::Failure;
 use crate::support::output::count;
-use crate::types::Name;
+use crate::types::{Name, parse};
 
 /// The line about a channel's ids. It is empty if the channel has none.
 pub async fn line(admin: &Admin, channel: &Name) -> Result<String, Failure> {
@@ -13,7 +13,7 @@ pub async fn line(admin: &Admin, channel: &Name) -> Result<String, Failure> {
     if report.ids == 0 && report.forgotten_early == 0 {
         return Ok(String::new());
     }
-    let time = |millis| humantime::format_duration(Duration::from_millis(millis));
+    let time = |millis| parse::format_duration(Duration::from_millis(millis));
     let mut text = format!(
         "ids          {} of at most {} remembered, spanning {}\n",
         count(report.ids),

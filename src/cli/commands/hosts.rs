@@ -6,7 +6,7 @@ use crate::args::{Common, Hosts};
 use crate::server::reports::last_host_warning;
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
-use crate::types::{HostState, advice};
+use crate::types::{HostState, advice, parse};
 use crate::wire::admin::HostEntry;
 
 /// Runs a `hosts` command.
@@ -73,7 +73,7 @@ fn row(host: &HostEntry) -> [String; 8] {
     };
     let age = match host.age_ms {
         ..10_000 => format!("{:.1}s", host.age_ms as f64 / 1000.0),
-        ms => humantime::format_duration(Duration::from_secs(ms / 1000)).to_string(),
+        ms => parse::format_duration(Duration::from_secs(ms / 1000)),
     };
     [
         host.name.to_string(),

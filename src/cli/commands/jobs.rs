@@ -9,7 +9,7 @@ use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
 use crate::types::{
     EventIdentity, JobPage, JobQuery, JobReport, JobState, Outcome, Seq, SeqRange, SeqRanges,
-    advice, limits,
+    advice, limits, parse,
 };
 use crate::wire::admin::{
     Answer, JobAttempt, JobPhase, JobRef, JobStage, JobStatus, JobsCancelled, JobsChanged,
@@ -266,7 +266,7 @@ fn attempt_text(attempt: &JobAttempt) -> String {
     };
     let started = output::time(started_us / 1000);
     let took = Duration::from_millis(ended_us.saturating_sub(started_us) / 1000);
-    let took = humantime::format_duration(took);
+    let took = parse::format_duration(took);
     let worker = attempt.worker.as_ref().map(|name| format!(" at {name}")).unwrap_or_default();
     let end = attempt.error.as_ref().map_or("succeeded".into(), |error| format!("failed: {error}"));
     format!("{name:<9} {}", output::escape(&format!("{started}, for {took}{worker}, {end}")))
@@ -292,7 +292,7 @@ pub(super) fn add_identities<'a>(
 }
 
 fn seconds(ms: u64) -> String {
-    humantime::format_duration(Duration::from_secs(ms / 1000)).to_string()
+    parse::format_duration(Duration::from_secs(ms / 1000))
 }
 
 fn changed_text(changed: &JobsChanged, verb: &str, note: &str) -> String {

@@ -20,7 +20,7 @@ use crate::server::reports::{FilterFields, start_warnings, state_text};
 use crate::support::exit::{Exit, Failure};
 use crate::support::output::Extended;
 use crate::support::{connect, expression, output, values};
-use crate::types::{Level, Name, ProxyActivity, ProxyCondition, QosKey, Side, Start};
+use crate::types::{Level, Name, ProxyActivity, ProxyCondition, QosKey, Side, Start, parse};
 use crate::wire::admin::{
     BacklogList, ChannelFilters, ChannelReport, LaneReport, ProxyBacklog, ProxyReport, ProxySpec,
     Target, WebhookReport,
@@ -361,7 +361,7 @@ fn suppliers(channel: &ChannelReport) -> String {
 }
 
 fn duration_text(millis: u64) -> String {
-    humantime::format_duration(std::time::Duration::from_millis(millis)).to_string()
+    parse::format_duration(std::time::Duration::from_millis(millis))
 }
 
 /// Whether the proxy is permanent or expires when idle.

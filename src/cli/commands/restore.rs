@@ -91,14 +91,7 @@ fn read_backup(flags: &Restore) -> Result<Restoring, Failure> {
 }
 
 fn age_text(ms: u64) -> String {
-    const DAY_MS: u64 = 24 * 3_600_000;
-    if ms.is_multiple_of(DAY_MS) {
-        return format!("{}d", ms / DAY_MS);
-    }
-    // Months and years would not be exact.
-    let rest =
-        humantime::format_duration(Duration::from_millis(ms % DAY_MS)).to_string().replace(' ', "");
-    if ms > DAY_MS { format!("{}d{rest}", ms / DAY_MS) } else { rest }
+    crate::types::parse::format_duration(Duration::from_millis(ms)).replace(' ', "")
 }
 
 fn history_warning(report: &RestoreReport) -> Option<(String, &'static str)> {

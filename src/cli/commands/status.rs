@@ -13,7 +13,7 @@ use crate::args::{Common, Format, Status};
 use crate::support::exit::{Exit, Failure};
 use crate::support::{connect, output};
 use crate::types::unstable::NodeTrouble;
-use crate::types::{advice, first_proxy_hint};
+use crate::types::{advice, first_proxy_hint, parse};
 use crate::wire::admin::{
     Answer, ArchiveReport, Audit, ClusterStatus, KeyIndexBuild, Role, StatusReport,
     StretchedTiming, TroubledProxy,
@@ -158,8 +158,7 @@ fn archives(archives: &[ArchiveReport]) -> String {
     let mut warnings = String::new();
     for archive in archives {
         let ArchiveReport { url, restorable_until_ms, lag_ms, is_late, .. } = archive;
-        let lag =
-            humantime::format_duration(std::time::Duration::from_secs(lag_ms / 1000)).to_string();
+        let lag = parse::format_duration(std::time::Duration::from_secs(lag_ms / 1000));
         let none = if archive.lacks_objects { "lacks objects" } else { "no base yet" };
         let until = restorable_until_ms.map_or(none.into(), output::time);
         table.add_row([url, &until, &lag]);

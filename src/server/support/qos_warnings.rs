@@ -26,7 +26,7 @@ fn of_rounded_delays(text: &str) -> Option<(String, String)> {
     let delays: RedeliveryDelays = text.parse().ok()?;
     let change = |(asked, failures): (&str, u32)| {
         let ms = delays.after(failures);
-        let time = humantime::format_duration(Duration::from_millis(ms));
+        let time = parse::format_duration(Duration::from_millis(ms));
         (parse::millis(asked).ok()? != ms).then(|| format!("{} to {time}", asked.trim()))
     };
     let changes: Vec<String> = text.split('/').zip(1..).filter_map(change).collect();

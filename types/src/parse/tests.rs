@@ -28,6 +28,13 @@ fn durations() {
 }
 
 #[test]
+fn a_duration_is_written_as_it_is_typed() {
+    for text in ["0s", "250ms", "1h 30m", "1d", "7d 1s", "400d"] {
+        assert_eq!(format_duration(duration(text).unwrap()), text);
+    }
+}
+
+#[test]
 fn sizes() {
     for (text, expected) in [
         ("0", 0),

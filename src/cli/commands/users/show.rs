@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::commands::receive::rfc3339;
 use crate::support::output::{self, escape};
-use crate::types::{Right, Rights, UserRole, advice};
+use crate::types::{Right, Rights, UserRole, advice, parse};
 use crate::wire::admin::{CallerReport, UserReport};
 
 /// The rights that are shown even if nobody has them.
@@ -116,7 +116,7 @@ pub fn rotation(user: &UserReport, had_token: bool, overlap: Duration) -> String
     }
     let old = overlap_end(user).map_or("no longer works".into(), |end| {
         // An old token that expires sooner has less than the overlap.
-        format!("works for {} more at most, until {end}", humantime::format_duration(overlap))
+        format!("works for {} more at most, until {end}", parse::format_duration(overlap))
     });
     format!("{} has {new}. The old one {old}.", user.name)
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use humantime::format_duration;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, Header, Validation, dangerous};
 use serde::de::IgnoredAny;
@@ -169,7 +168,7 @@ pub(super) fn check_expiry(expires: Duration, name: &str) -> Result<(), Rejectio
 }
 
 fn in_words(duration: Duration) -> String {
-    format_duration(Duration::from_secs(duration.as_secs())).to_string()
+    crate::types::parse::format_duration(Duration::from_secs(duration.as_secs()))
 }
 
 fn malformed() -> Rejection {

@@ -30,6 +30,7 @@ use crate::core::delivery::{Cluster, MachinePair};
 use crate::core::dispatch::{EventState as Pending, Explanation, Wait};
 use crate::core::filter::Exclusion;
 use crate::core::machine::{Channel, Machine, Proxy};
+use crate::types::parse;
 use crate::types::{
     Code, EventBytes, Name, ProxyId, Rejection, Seq, Start, Timestamp, advice, first_proxy_hint,
 };
@@ -284,7 +285,7 @@ fn time(at: Timestamp) -> String {
 /// A duration, without milliseconds from ten seconds on.
 fn duration(ms: u64) -> String {
     let ms = if ms < 10_000 { ms } else { ms - ms % 1000 };
-    humantime::format_duration(Duration::from_millis(ms)).to_string()
+    parse::format_duration(Duration::from_millis(ms))
 }
 
 /// A number with its noun: `1 event`, `2 events`.
