@@ -110,10 +110,10 @@ func (r *resultWriter) encode(ctx context.Context, eventType string, job Accepte
 		}
 	}()
 	// By the key, an erasure finds the event after its job has left the history.
-	o := &PublishOptions{Type: eventType, Subject: job.ID, Key: key}
+	o := &PublishOptions{Type: eventType, Subject: resultSubject(job.ID), Key: key}
 	o.Attributes = object{"aqueductjob": fmt.Sprintf("%s/%d", job.Channel, job.Seq)}
 	if eventType == progressType {
-		o.Subject += ".progress"
+		o.Subject = progressSubject(job.ID)
 	}
 	_, event, err = r.client.encode(ctx, value, o)
 	return event, err

@@ -129,6 +129,17 @@ func isOfEarlierJob(of string, job Accepted) bool {
 	return isOfChannel && err == nil && seq < job.Seq
 }
 
+// resultSubject returns a job's id with each ".progress" at its end doubled, which is the subject of no progress.
+func resultSubject(id string) string {
+	rest := id
+	for strings.HasSuffix(rest, ".progress") {
+		rest = strings.TrimSuffix(rest, ".progress")
+	}
+	return id + id[len(rest):]
+}
+
+func progressSubject(id string) string { return resultSubject(id) + ".progress" }
+
 func countsAsResult(eventType, of string, job Accepted) bool {
 	return (eventType == resultType || eventType == failureType) && !isOfEarlierJob(of, job)
 }

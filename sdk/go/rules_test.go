@@ -19,6 +19,7 @@ func (s *seconds) or(absent time.Duration) time.Duration {
 // sharedCase has the fields of all lists.
 type sharedCase struct {
 	Name, Step, Decision, Ending, Interruption, Verdict, Type, Of string
+	ID, Result, Progress                                          string
 	Running                                                       []struct {
 		Age       *seconds
 		IsSuspect bool `json:"is_suspect"`
@@ -81,6 +82,10 @@ var sharedRules = map[string]func(*testing.T, sharedCase){
 	"unknown_types": func(t *testing.T, c sharedCase) { equal(t, unknownTypeSnooze(c.Delivery), c.Snooze.or(0)) },
 	"conflicts":     func(t *testing.T, c sharedCase) { equal(t, conflictPause(c.Delivery, c.Chance), c.Pause.or(0)) },
 	"results":       func(t *testing.T, c sharedCase) { equal(t, countsAsResult(c.Type, c.Of, c.Job), c.Counts) },
+	"subjects": func(t *testing.T, c sharedCase) {
+		equal(t, resultSubject(c.ID), c.Result)
+		equal(t, progressSubject(c.ID), c.Progress)
+	},
 }
 
 func TestTheRulesFollowTheSharedCases(t *testing.T) {

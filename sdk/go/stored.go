@@ -52,7 +52,7 @@ func (q *Queue[T]) storedProgress(ctx context.Context, job Accepted) (*Event, er
 	if e != nil {
 		return nil, e
 	}
-	event, err := q.client.last(ctx, q.results, job.ID+".progress", 0, false)
+	event, err := q.client.last(ctx, q.results, progressSubject(job.ID), 0, false)
 	if event == nil || event.Type != progressType || isOfEarlierJob(event.attribute("aqueductjob"), job) {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (q *Queue[T]) storedResult(ctx context.Context, job Accepted) (*Event, erro
 	}
 	var after uint64
 	for {
-		event, err := q.client.last(ctx, q.results, job.ID, after, true)
+		event, err := q.client.last(ctx, q.results, resultSubject(job.ID), after, true)
 		if err != nil {
 			return nil, err
 		}

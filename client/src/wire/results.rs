@@ -14,24 +14,39 @@ pub const SUFFIX: &str = ".results";
 pub const DJANGO_SUFFIX: &str = "._results";
 /// The type of the events in which Django's backend keeps a task's call and attempts.
 pub const DJANGO_RECORD: &str = "aqueduct.django.record";
+/// What the subject of a job's progress has after that of its result.
+const PROGRESS_SUFFIX: &str = ".progress";
 
 /// A queue's channel of results, unless the name would be too long.
 pub fn channel_of(queue: &Name) -> Option<Name> {
     Name::new(format!("{queue}{SUFFIX}")).ok()
 }
 
-/// The subject of a job's progress. That of its result is its id.
+/// The subject of a job's result or failure: its id, with each `.progress` at its end doubled. The subject of a
+/// progress ends with an odd number of them, so no two jobs share a subject.
+pub fn result_subject(id: &str) -> String {
+    format!("{id}{}", progress_suffixes(id))
+}
+
+/// The subject of a job's progress.
 pub fn progress_subject(id: &str) -> String {
-    format!("{id}.progress")
+    format!("{}{PROGRESS_SUFFIX}", result_subject(id))
+}
+
+/// All repeats of `.progress` at the end of a text.
+fn progress_suffixes(text: &str) -> &str {
+    &text[text.trim_end_matches(PROGRESS_SUFFIX).len()..]
 }
 
 /// The id of the job whose result, failure or progress an event is.
 pub fn id_of_job(event: &Event) -> Option<&str> {
-    match event.event_type()? {
-        RESULT | FAILURE => event.subject(),
-        PROGRESS => event.subject()?.strip_suffix(".progress"),
-        _ => None,
-    }
+    let subject = match event.event_type()? {
+        RESULT | FAILURE => event.subject()?,
+        PROGRESS => event.subject()?.strip_suffix(PROGRESS_SUFFIX)?,
+        _ => return None,
+    };
+    let added = progress_suffixes(subject).len() / PROGRESS_SUFFIX.len() / 2;
+    Some(&subject[..subject.len() - added * PROGRESS_SUFFIX.len()])
 }
 
 /// The channel and the sequence of the job that an event names.

@@ -32,6 +32,10 @@ DECISIONS = {
     "endings": lambda of: {"verdict": _rules.verdict(of["ending"], of["interruption"])},
     "unknown_types": lambda of: {"snooze": _rules.snooze_of_unknown_type(of["delivery"])},
     "conflicts": lambda of: {"pause": _rules.pause_after_conflict(of["delivery"], of["chance"])},
+    "subjects": lambda of: {
+        "result": _rules.result_subject(of["id"]),
+        "progress": _rules.progress_subject(of["id"]),
+    },
     "results": lambda of: {"counts": _rules.counts_as_result(of["type"], of["of"], **of["job"])},
     "settlements": lambda of: {"repeats": _rules.repeats_settlement(of["stopping"], of["timeout"])},
     "departures": lambda of: {"leaves": _rules.leaves_node(of["ending"])},

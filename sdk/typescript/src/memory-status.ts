@@ -2,8 +2,7 @@
 
 import type { Entry, MemoryChannel, Stored } from "./memory-channel.js";
 import type { JobPhase, Reported } from "./queue-jobs.js";
-import { progressSubject } from "./results.js";
-import { FAILURE, isOfEarlierJob, PROGRESS, RESULT } from "./rules.js";
+import { FAILURE, isOfEarlierJob, PROGRESS, progressSubject, RESULT, resultSubject } from "./rules.js";
 
 const PHASES = {
   in_flight: "running",
@@ -48,9 +47,9 @@ export function statusOf(
   const progress = last(progressSubject(id), PROGRESS);
   const status = { id, phase, seq, attempts, reason, progress, result: null, history: job.history };
   if (phase !== "succeeded") return status;
-  const failure = last(id, FAILURE);
+  const failure = last(resultSubject(id), FAILURE);
   // A later job with the id may have failed.
   return failure?.event.aqueductjob === `${channel.name}/${seq}`
     ? { ...status, phase: "failed", reason: String(Object(failure.event.data).reason) }
-    : { ...status, result: last(id, RESULT) };
+    : { ...status, result: last(resultSubject(id), RESULT) };
 }

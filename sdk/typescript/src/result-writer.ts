@@ -12,9 +12,9 @@ import type { Nodes } from "./nodes.js";
 import { isBadEvent, type Failure } from "./outcomes.js";
 import { Progress } from "./progress.js";
 import type { Publisher } from "./publisher.js";
-import { explainRequest, failureOf, progressSubject, type Explained } from "./results.js";
+import { explainRequest, failureOf, type Explained } from "./results.js";
 import { checkPublish } from "./rights.js";
-import { FAILURE, PROGRESS, RESULT } from "./rules.js";
+import { FAILURE, PROGRESS, progressSubject, RESULT, resultSubject } from "./rules.js";
 import { propertiesOf, reportRequest } from "./settings.js";
 import { pause } from "./signals.js";
 import { Slots } from "./slots.js";
@@ -31,7 +31,7 @@ export type KeyedJob = JobFields & { key?: string };
 function optionsOf(type: string, { id, channel, seq, key }: KeyedJob): EventOptions {
   return {
     type,
-    subject: type === PROGRESS ? progressSubject(id) : id,
+    subject: type === PROGRESS ? progressSubject(id) : resultSubject(id),
     key: key === "" ? undefined : key,
     attributes: { aqueductjob: `${channel}/${seq}` },
   };

@@ -8,7 +8,7 @@ import { AqueductError, JobFailed } from "./errors.js";
 import type { Event } from "./events.js";
 import type { Handle } from "./handles.js";
 import type { Nodes, Request, Send } from "./nodes.js";
-import { countsAsResult, FAILURE, isOfEarlierJob, PROGRESS } from "./rules.js";
+import { countsAsResult, FAILURE, isOfEarlierJob, PROGRESS, progressSubject, resultSubject } from "./rules.js";
 import { last } from "./subjects.js";
 import { now } from "./timers.js";
 
@@ -75,11 +75,6 @@ export function failureOf(fates: Fate[]): string | undefined {
 
 function isAcknowledged(fate: Fate): boolean {
   return (fate.replay_state ?? fate.state) === "acked" || fate.cause === "acked_or_filtered";
-}
-
-/** The subject of a job's progress. */
-export function progressSubject(id: string): string {
-  return `${id}.progress`;
 }
 
 /** The error for a job that has succeeded without a result. */
@@ -159,7 +154,7 @@ export async function result<T>(
   let trustsStatus = !proxy;
 
   async function stored(waitMs: number): Promise<Event | undefined> {
-    const event = await last(nodes, send, path, id, { waitMs, after, signal });
+    const event = await last(nodes, send, path, resultSubject(id), { waitMs, after, signal });
     if (!event || countsAsResult(event.type, event.attributes.aqueductjob, { channel, seq })) return event;
     after = event.seq;
   }

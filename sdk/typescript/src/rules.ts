@@ -145,3 +145,15 @@ export function isOfEarlierJob(of: unknown, job: KnownJob): boolean {
 export function countsAsResult(type: string, of: unknown, job: KnownJob): boolean {
   return (type === RESULT || type === FAILURE) && !isOfEarlierJob(of, job);
 }
+
+/** The subject of a job's result: its id with each `.progress` at its end doubled, which no progress has. */
+export function resultSubject(id: string): string {
+  let end = id.length;
+  while (id.endsWith(".progress", end)) end -= ".progress".length;
+  return id + id.slice(end);
+}
+
+/** The subject of a job's progress. */
+export function progressSubject(id: string): string {
+  return `${resultSubject(id)}.progress`;
+}

@@ -30,6 +30,10 @@ const LISTS = {
   ],
   unknown_types: ({ delivery, snooze }) => [rules.unknownTypeSnoozeMs(delivery), ms(snooze)],
   conflicts: ({ delivery, chance, pause }) => [rules.conflictPauseMs(delivery, chance), ms(pause)],
+  subjects: ({ id, result, progress }) => [
+    [rules.resultSubject(id), rules.progressSubject(id)],
+    [result, progress],
+  ],
   results: ({ type, of, job, counts }) => [rules.countsAsResult(type, of ?? undefined, job), counts],
   settlements: ({ stopping, timeout, repeats }) => [rules.repeatsSettlement(ms(stopping), ms(timeout)), repeats],
   departures: ({ ending, leaves }) => [rules.leavesNode(ending), leaves],

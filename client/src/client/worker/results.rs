@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::client::{Client, Transaction, job_data};
 use crate::types::{Event, Name, Rejection, Seq, Value};
-use crate::wire::results::{FAILURE, JOB, PROGRESS, RESULT, progress_subject};
+use crate::wire::results::{FAILURE, JOB, PROGRESS, RESULT, progress_subject, result_subject};
 
 /// The time between two values of one job's progress.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
@@ -153,12 +153,12 @@ impl JobResults {
     }
 
     pub fn result(&self, value: Event) -> Event {
-        self.event(value, RESULT, self.id.clone())
+        self.event(value, RESULT, result_subject(&self.id))
     }
 
     pub fn failure(&self, reason: &str) -> Event {
         let data = job_data::encode(&serde_json::json!({ "reason": reason }));
-        self.event(data.unwrap_or_default(), FAILURE, self.id.clone())
+        self.event(data.unwrap_or_default(), FAILURE, result_subject(&self.id))
     }
 
     pub fn progress(&self) -> Progress {

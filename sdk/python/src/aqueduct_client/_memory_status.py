@@ -5,7 +5,7 @@ from typing import Any
 
 from . import _rules
 from ._memory_channel import Channel, Entry, Proxy, Stored
-from ._results import JOB, PROGRESS, failure_reason, progress_subject
+from ._results import JOB, PROGRESS, failure_reason
 
 PHASES = {
     "in_flight": "running",
@@ -50,17 +50,18 @@ def report(
     answer["reason"] = REASONS.get(entry.state, entry.reason or None)
     if entry.state in ("waiting", "in_flight", "dead_lettered"):  # a node forgets those of others
         answer["attempts"] = entry.failures + (entry.state == "in_flight")
-    if progress := last(progress_subject(id), PROGRESS):
+    if progress := last(_rules.progress_subject(id), PROGRESS):
         answer["progress"] = progress.listed()
     if entry.state == "dead_lettered":
         answer["ended_us"] = round(1000 * entry.settled)
     if entry.state != "acked":
         return answer
     own = f"{channel}/{seq}"  # a later job with the id may have failed
-    if result := last(id, _rules.RESULT):
+    subject = _rules.result_subject(id)
+    if result := last(subject, _rules.RESULT):
         answer["result"] = result.listed()
         answer["ended_us"] = answer["result"]["accepted_us"]
-    elif (failure := last(id, _rules.FAILURE)) and failure.attributes.get(JOB, own) == own:
+    elif (failure := last(subject, _rules.FAILURE)) and failure.attributes.get(JOB, own) == own:
         listed = failure.listed()
         answer["phase"] = "failed"
         answer["reason"] = failure_reason(listed["event"].get("data"))

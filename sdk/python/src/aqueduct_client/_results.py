@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 from . import _json, _rules, _status, _subjects
 from ._errors import AqueductError, JobFailed, OutcomeUnknown, seconds
 from ._events import Accepted, NewEvent, identifier
-from ._rules import FAILURE, RESULT
+from ._rules import FAILURE, RESULT, progress_subject, result_subject
 from ._session import KEEP_WAITING_MAX, WAIT_MAX, Request, Session, proxy_route, route
 
 PROGRESS = "aqueduct.progress"
@@ -36,10 +36,10 @@ class JobName(NamedTuple):
     """By it, an erasure finds these events after the job has left the history."""
 
     def result(self, value: object) -> NewEvent:
-        return self._event(RESULT, self.id, value)
+        return self._event(RESULT, result_subject(self.id), value)
 
     def failure(self, reason: str) -> NewEvent:
-        return self._event(FAILURE, self.id, {"reason": reason})
+        return self._event(FAILURE, result_subject(self.id), {"reason": reason})
 
     def progress(self, value: object) -> NewEvent:
         return self._event(PROGRESS, progress_subject(self.id), value)
@@ -52,11 +52,6 @@ class JobName(NamedTuple):
 def key_text(key: object) -> str | None:
     """A job's key as the cluster compares it. Another program may have given a number or a flag."""
     return None if key is None else str(key).lower() if isinstance(key, bool) else str(key) or None
-
-
-def progress_subject(id: str) -> str:
-    """The subject of a job's progress."""
-    return f"{id}.progress"
 
 
 def failure_reason(data: object) -> str:
@@ -130,12 +125,13 @@ class Awaited:
     async def result(self, results: str, wait: float | timedelta | None) -> Any:
         end = time.monotonic() + (0 if wait is None else seconds(wait))
         await self._find_original()
+        subject = result_subject(self._id)
         reason = None
         ignored = None
         most = FIRST_WAIT
         while True:
             pause = 0 if reason is not None else min(end - time.monotonic(), most)
-            if event := await _subjects.last(self._session, results, self._id, pause, ignored):
+            if event := await _subjects.last(self._session, results, subject, pause, ignored):
                 if not _rules.counts_as_result(event.type, event.attributes.get(JOB), *self._named):
                     ignored = event.seq
                 elif event.type == FAILURE:

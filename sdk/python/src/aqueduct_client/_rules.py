@@ -136,6 +136,18 @@ def is_of_earlier_job(of: object, channel: str | None, seq: int | None) -> bool:
     return seq is not None and is_comparable and int(named_seq) < seq
 
 
+def result_subject(id: str) -> str:
+    """A job's id with each `.progress` at its end doubled, which is the subject of no progress."""
+    rest = id
+    while rest.endswith(".progress"):
+        rest = rest.removesuffix(".progress")
+    return id + id[len(rest) :]
+
+
+def progress_subject(id: str) -> str:
+    return f"{result_subject(id)}.progress"
+
+
 def counts_as_result(type: str, of: object, channel: str | None, seq: int | None) -> bool:
     """Whether a stored event, which names the job that it is `of`, is this job's outcome."""
     return type in (RESULT, FAILURE) and not is_of_earlier_job(of, channel, seq)

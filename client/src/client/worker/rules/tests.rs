@@ -145,6 +145,23 @@ fn conflicts_follow_the_shared_cases() {
 }
 
 #[test]
+fn subjects_follow_the_shared_cases() {
+    use crate::types::Event;
+    use crate::wire::results::{PROGRESS, RESULT, id_of_job, progress_subject, result_subject};
+
+    for case in cases("subjects") {
+        let id = case["id"].as_str().unwrap();
+        let subjects =
+            [("result", RESULT, result_subject(id)), ("progress", PROGRESS, progress_subject(id))];
+        for (field, event_type, subject) in subjects {
+            assert_eq!(case[field].as_str(), Some(subject.as_str()), "{case}");
+            let event = Event::default().with_type(event_type).with_subject(subject);
+            assert_eq!(id_of_job(&event), Some(id), "{case}");
+        }
+    }
+}
+
+#[test]
 fn results_follow_the_shared_cases() {
     use crate::types::{Event, Name, Value};
     use crate::wire::results::{JOB, is_outcome};

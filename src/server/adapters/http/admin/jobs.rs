@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aqueduct_client::unstable::results::result_subject;
 use axum::http::HeaderMap;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -116,7 +117,8 @@ async fn get_job_status(
 async fn await_result(caller: &Caller, results: Option<(&Name, Seq)>, id: &str) {
     if let Some((channel, after)) = results {
         let waits = &caller.api().options().waits;
-        let result = || Awaited::Subject { subject: SubjectKey::of(id), after };
+        let subject = result_subject(id);
+        let result = || Awaited::Subject { subject: SubjectKey::of(&subject), after };
         let mut pause = RESULT_PAUSE;
         while let Ok(has_waited) = waits.until(channel, result(), Duration::MAX).await {
             if !has_waited {

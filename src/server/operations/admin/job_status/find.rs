@@ -153,7 +153,8 @@ impl AdminContext {
             events = self.with_id((channel, proxy), Part::Events, id).await?;
             letters = self.with_id((channel, proxy), Part::DeadLetters, id).await?;
         }
-        let (last, stored) = self.read_stored(results, id).await?;
+        let subject = results::result_subject(id);
+        let (last, stored) = self.read_stored(results, &subject).await?;
         let stored = stored.filter(|stored| results::is_outcome(&stored.event, channel, None));
         let now = self.replica().now();
         let candidates = self.read_proxy(channel, proxy, |machine, found, of| {
@@ -195,7 +196,7 @@ impl AdminContext {
             Ok((!has_moved).then_some(all))
         })?;
         let is_current =
-            self.replica().read(|machine| last_of_subject(machine, results, id)) == last;
+            self.replica().read(|machine| last_of_subject(machine, results, &subject)) == last;
         let Some(candidates) = candidates.filter(|_| is_current) else { return Ok(None) };
         let job = choose(&candidates, named).cloned();
         let seq = job.as_ref().map(|job| job.seq);
