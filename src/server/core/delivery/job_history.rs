@@ -64,6 +64,8 @@ impl Handle {
 fn attempts_of(notes: impl Iterator<Item = Note>, job: JobRun) -> Vec<JobAttempt> {
     let mut list = List::default();
     let mut seen = BTreeSet::new();
+    // A worker may acknowledge a job after its lease has ended. After a verdict, it takes another attempt.
+    let silent = [Failure::LeaseExpired, Failure::ConnectionLost].map(|it| it.to_string());
     for note in notes {
         // A proposal whose outcome is unknown is made again.
         if !seen.insert((note.seq, note.attempt, note.started_us, note.ended_us, note.resumed)) {
@@ -77,11 +79,19 @@ fn attempts_of(notes: impl Iterator<Item = Note>, job: JobRun) -> Vec<JobAttempt
         let mut attempt = list.add(note.seq, note.attempt);
         (attempt.started_us, attempt.ended_us) = (Some(note.started_us), Some(note.ended_us));
         (attempt.worker, attempt.error, attempt.recorded) = (note.worker, note.error, true);
+        // An acknowledgement need not name its delivery, so it may be that of an earlier attempt's worker.
+        let may_be_late = |earlier: &JobAttempt| {
+            let is_silent = earlier.error.as_ref().is_some_and(|error| silent.contains(error));
+            earlier.seq == attempt.seq
+                && earlier.worker != attempt.worker
+                && (is_silent || !earlier.recorded)
+        };
+        if attempt.error.is_none() && list.attempts.iter().any(may_be_late) {
+            attempt.worker = None;
+        }
         list.attempts.push(attempt);
     }
     list.fill(job.seq, job.ended_attempts);
-    // A worker may acknowledge a job after its lease has ended. After a verdict, it takes another attempt.
-    let silent = [Failure::LeaseExpired, Failure::ConnectionLost].map(|it| it.to_string());
     if let Some(last) = list.attempts.last().filter(|last| job.has_succeeded && last.seq == job.seq)
         && last.error.as_ref().is_some_and(|error| !silent.contains(error))
     {
@@ -133,6 +143,26 @@ mod tests {
             let failed = Note { error: Some(error), ..note(&(1, 1, 5)) };
             let job = JobRun { first: 1, seq: 1, ended_attempts: 0, has_succeeded: true };
             assert_eq!(attempts_of([failed].into_iter(), job).len(), count);
+        }
+    }
+
+    #[test]
+    fn a_success_names_no_worker_if_another_may_have_acknowledged_late() {
+        let (expired, lost) =
+            (Failure::LeaseExpired.to_string(), Failure::ConnectionLost.to_string());
+        for (first, error, expected) in [
+            ("a", expired.as_str(), None),
+            ("a", lost.as_str(), None),
+            ("b", expired.as_str(), Some("b")),
+            ("a", "no answer", Some("b")),
+        ] {
+            let failed =
+                Note { worker: Some(first.into()), error: Some(error.into()), ..note(&(1, 1, 5)) };
+            let acked = Note { worker: Some("b".into()), ..note(&(1, 2, 6)) };
+            let job = JobRun { first: 1, seq: 1, ended_attempts: 0, has_succeeded: true };
+            let attempts = attempts_of([failed, acked].into_iter(), job);
+            let workers = Vec::from_iter(attempts.iter().map(|it| it.worker.as_deref()));
+            assert_eq!(workers, [Some(first), expected], "{first}: {error}");
         }
     }
 
