@@ -17,6 +17,7 @@ pub use self::error::QueueError;
 use self::presence::Presence;
 pub use self::setup::QueueOptions;
 use self::setup::Role;
+use super::admin::jobs::outlast_indexing;
 use super::{
     AdminClient, AdminOptions, Client, LaneChoice, Options, PublishError, Publisher, job_data,
 };
@@ -117,6 +118,9 @@ impl Queue {
     }
 
     /// Says what state a job is in. All nodes must be of release 0.6.0 or later, as for the next three calls.
+    ///
+    /// A job that has no sequence is found by an index. While the leader builds that, the call waits for as long
+    /// as it advances.
     pub async fn status(&self, job: impl Into<JobRef>) -> Result<JobStatus, QueueError> {
         let job = job.into();
         self.using(|| self.ask(&job, None, Duration::ZERO)).await
@@ -165,12 +169,16 @@ impl Queue {
         let cancel = || async {
             let admin = client.admin();
             if job.seq.is_some() {
-                return Ok(admin.cancel_job(name, proxy, &job).await?.value.jobs);
+                let answer = outlast_indexing(|| admin.cancel_job(name, proxy, &job)).await?;
+                return Ok(answer.value.jobs);
             }
             // A long backlog is searched page by page.
             let mut from = None;
             loop {
-                let page = admin.cancel_job_by_id(name, proxy, job.id.clone(), from).await?.value;
+                let page =
+                    outlast_indexing(|| admin.cancel_job_by_id(name, proxy, job.id.clone(), from))
+                        .await?
+                        .value;
                 from = page.next;
                 if from.is_none() {
                     return Ok(page.jobs);
@@ -220,7 +228,10 @@ impl Queue {
         wait: Duration,
     ) -> Result<JobStatus, QueueError> {
         let Parts { client, name, proxy, .. } = &*self.0;
-        Ok(client.admin().job_status(name, proxy, job, results, wait).await?.value)
+        let admin = client.admin();
+        let ask = || admin.job_status(name, proxy, job, results, wait);
+        let answer = if wait.is_zero() { outlast_indexing(ask).await? } else { ask().await? };
+        Ok(answer.value)
     }
 
     fn results(&self) -> Result<Name, QueueError> {

@@ -40,7 +40,7 @@ mod erasure;
 mod events;
 mod following;
 mod generated;
-mod jobs;
+pub(super) mod jobs;
 mod qos;
 mod repair;
 mod subjects;

@@ -64,7 +64,7 @@ impl<S: Source> Keys<S> {
     }
 
     /// Whether the disk lets the index write, now or after a merge.
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         !self.source.is_disk_short()
             && (!self.index.store.usage().is_congested || self.has_room_to_merge())
     }

@@ -1,7 +1,8 @@
 //! The leader's indexes of the ids of jobs. The first question for an id reads the events, and later ones read
 //! only those that are new. A replicated index would keep every backlog in memory.
 //!
-//! A channel with `job_history` has its ids in the nodes' index on disk, and needs these only while that is behind.
+//! A channel with `job_history` has its ids in the nodes' index on disk. It needs these only while that is far
+//! behind, or cannot advance.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 use crate::core::machine::{Channel, DeadLetter, Machine, Proxy};
 use crate::operations::admin::context::AdminContext;
 use crate::operations::admin::scan::{Candidates, Criteria, off_runtime};
-use crate::types::{ChannelId, Name, ProxyId, Rejection, Seq, SeqRange, limits};
+use crate::types::{Cause, ChannelId, Name, ProxyId, Rejection, Seq, SeqRange, limits};
 use crate::wire::admin::RetainedEvent;
 
 /// The entries of all indexes, at 16 bytes each. Each question reads the events that are beyond it.
@@ -32,6 +33,8 @@ const RETRY_EVERY: Duration = Duration::from_secs(10);
 pub(in crate::operations::admin) const MATCHES_MAX: usize = limits::JOBS_PER_REQUEST_MAX as usize;
 /// The most entries that are checked at a time under the machine's lock.
 const CHECKED_AT_ONCE: usize = 4096;
+/// How long one question fills an index. It is then refused within its deadline, and its repeat goes on from there.
+const FILLING_MAX: Duration = Duration::from_secs(5);
 
 /// The events of a proxy that an index has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -153,6 +156,16 @@ impl<'a> Covered<'a> {
         self.channel.next_seq().saturating_sub(HISTORY_MAX)
     }
 
+    /// An upper bound on their number, from a sequence on.
+    fn count_from(&self, from: Seq) -> u64 {
+        let retained = self.channel.retained().events;
+        let all = match self.part {
+            Part::Events => retained.min(self.machine.pending(self.proxy) + HISTORY_MAX),
+            Part::DeadLetters => retained,
+        };
+        all.min(self.channel.next_seq().saturating_sub(from))
+    }
+
     fn first_from(&self, from: Seq) -> Option<Seq> {
         if self.part == Part::DeadLetters {
             let mut letters = self.channel.dead_letters_from(from);
@@ -195,14 +208,34 @@ pub(super) fn dead_letters_of<'a>(machine: &'a Machine, channel: &Channel) -> Op
     channel.is_ordinary().then(|| machine.channel_by_name(&channel.name().dead_letter()))?
 }
 
+/// Whether a question should read `unread` events itself, since `obstacle` keeps the index on disk from answering.
+/// That is slower for each event than building the index, and delays the build.
+fn is_worth_reading(unread: u64, obstacle: &Rejection) -> bool {
+    let Some(Cause::IndexBuilding { behind }) = obstacle.cause() else { return true };
+    unread <= (*behind / 2).clamp(limits::UNINDEXED_EVENTS_MAX, ENTRIES_MAX as u64)
+}
+
+/// Clients repeat a request that is refused with this cause.
+fn still_filling(channel: &Name, behind: u64) -> Rejection {
+    let mut rejection = Cause::IndexBuilding { behind }.rejection();
+    rejection.message = format!(
+        "the leader is reading the ids of the jobs in '{channel}', and has up to {behind} events left"
+    );
+    rejection.hint("try again, or give the job's sequence too")
+}
+
 impl AdminContext {
-    /// Finds the events with this id. If the request is dropped, the index keeps what it has read.
+    /// Finds the events with this id. If the request is dropped or refused, the index keeps what it has read.
+    ///
+    /// # Errors
+    /// `overloaded` while an index lacks too many events for one request.
     pub(in crate::operations::admin) async fn with_id(
         &self,
         (channel, proxy): (&Name, &Name),
         part: Part,
         id: &str,
     ) -> Result<Matches, Rejection> {
+        let began = Instant::now();
         let (proxy_id, end, stored) =
             self.read_proxy(channel, proxy, |machine, channel, proxy| {
                 let searched = Covered::new(machine, channel, proxy, part).map(|it| it.channel);
@@ -221,6 +254,16 @@ impl AdminContext {
         };
         let shared = self.id_indexes().get((proxy_id, part));
         let mut index = shared.index.lock().await;
+        // The index on disk does not advance while the disk is short.
+        if let Some(why) = obstacle.as_ref().filter(|_| self.replica().keys().has_room()) {
+            let next = index.next;
+            let unread = self.read_proxy(channel, proxy, |machine, channel, proxy| {
+                Ok(Covered::new(machine, channel, proxy, part).map_or(0, |it| it.count_from(next)))
+            })?;
+            if !is_worth_reading(unread, why) {
+                return Err(why.clone());
+            }
+        }
         let wanted = index.hasher.hash_one(id);
         let matching = |entries: &[(Seq, u64)]| {
             Vec::from_iter(entries.iter().filter(|entry| entry.1 == wanted).map(|entry| entry.0))
@@ -276,6 +319,10 @@ impl AdminContext {
                 shared.len.store(index.entries.len(), Ordering::Relaxed);
             }
             found.end = read.next;
+            // What has found no room would be read again by the repeat.
+            if index.next == found.end && found.end < end && began.elapsed() > FILLING_MAX {
+                return Err(still_filling(channel, end - found.end));
+            }
         }
         index.prune_at = index.prune_at.or(Some(index.grown_len()));
         // Settled events that are damaged are not read again.
@@ -336,5 +383,28 @@ impl AdminContext {
             tokio::task::yield_now().await;
         }
         Ok(wanted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Code;
+
+    #[test]
+    fn a_question_does_not_read_a_backlog_that_the_index_on_disk_is_reading() {
+        for (unread, behind, expected) in [
+            (1_000_000, 1_000_000, false),
+            // After a restart, the index lacks only what it had not written.
+            (1_000_000, 200_000, false),
+            (1_000_000, 0, false),
+            (5_000_000, 100_000_000, false),
+            (300_000, 100_000_000, true),
+            (5_000, 5_000, true),
+        ] {
+            let building = Cause::IndexBuilding { behind }.rejection();
+            assert_eq!(is_worth_reading(unread, &building), expected, "{unread} and {behind}");
+        }
+        assert!(is_worth_reading(5_000_000, &Rejection::new(Code::StorageFailed, "damage")));
     }
 }
