@@ -75,7 +75,7 @@ pub enum Command {
   aqueduct sub orders --from all
   aqueduct sub orders --name billing --exec ./bill.sh")]
     Sub(Subscribe),
-    /// Fetch one batch of events for a durable consumer
+    /// Fetch one batch of events for a proxy
     Pull(Pull),
     /// Acknowledge an event that was received with --ack manual
     Ack(Token),
@@ -120,7 +120,7 @@ full batch. With --file and --lane, a later run resumes after the last accepted 
     /// Create, list, show and remove channels
     #[command(subcommand, visible_aliases = ["queue", "topic"], aliases = ["queues", "topics"])]
     Channel(Channel),
-    /// Manage proxies: the durable consumers of a channel, and its suppliers' lanes
+    /// Manage a channel's proxies (its durable consumers) and its suppliers' lanes
     #[command(subcommand, visible_alias = "consumer", alias = "consumers")]
     Proxy(Proxy),
     /// Manage admins: groups of proxies or lanes that share QoS settings
@@ -155,7 +155,7 @@ A user without a role gets the channels that it manages.")]
     /// Manage bridges, which export events to and import events from other clusters
     #[command(subcommand)]
     Bridge(Bridge),
-    /// Manage the other clusters whose bridges connect to this one
+    /// Manage member clusters: those whose bridges connect to this one
     Clusters {
         #[command(subcommand)]
         command: Option<Clusters>,
@@ -197,7 +197,7 @@ A user without a role gets the channels that it manages.")]
     /// Check a node's configuration file
     #[command(subcommand)]
     Config(Config),
-    /// Show nodes, channels, consumers and bridges
+    /// Show nodes, channels, proxies and bridges
     Status(Status),
     /// List or remove the nodes of this cluster, or transfer leadership
     // Who types a plural wants a list, and must not start a node.
@@ -401,7 +401,7 @@ pub struct Cluster {
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterAction {
-    /// List the members (the default)
+    /// List the members, the nodes that belong to the cluster (the default)
     #[command(visible_alias = "list")]
     Ls,
     /// Print how to create a cluster; changes nothing
@@ -462,7 +462,7 @@ pub enum Channel {
     /// List channels
     #[command(visible_alias = "list")]
     Ls,
-    /// Show one channel and its consumers
+    /// Show one channel and its proxies
     Show {
         /// Name of the channel.
         name: Name,
@@ -472,7 +472,7 @@ pub enum Channel {
         /// Name of the channel.
         name: Name,
     },
-    /// Remove a channel with its events and consumers
+    /// Remove a channel with its events and proxies
     #[command(visible_alias = "delete")]
     Rm {
         /// Name of the channel.
@@ -509,7 +509,7 @@ pub struct ChannelCreate {
     /// are by default refused (channel_full) and nothing is dropped [default: 4GiB].
     #[arg(long, value_name = "SIZE")]
     pub max_bytes: Option<ByteSize>,
-    /// Number of newest events to keep for replay, even after all consumers have settled them
+    /// Number of newest events to keep for replay, even after all proxies have settled them
     /// [default: 10000].
     #[arg(long, value_name = "N")]
     pub history_events: Option<u64>,

@@ -11,7 +11,7 @@ use crate::types::advice;
 const GROUPS: &[(&str, &[&str])] = &[
     ("Get started", &["demo", "node", "status"]),
     ("Publish and receive", &["pub", "sub", "pull", "ack", "nack", "touch", "cron", "serve"]),
-    ("Set up channels and consumers", &["channel", "proxy", "filter", "webhook", "qos", "admin"]),
+    ("Set up channels and proxies", &["channel", "proxy", "filter", "webhook", "qos", "admin"]),
     ("Keep definitions in a file", &["export", "apply"]),
     (
         "Inspect events and jobs",

@@ -25,7 +25,7 @@ pub enum Bench {
     CatchUp(BenchCatchUp),
     /// Build a long history, restart the leader and replay it; report memory, rates and latency
     History(BenchHistory),
-    /// Measure deliveries per second to many durable consumers of one channel
+    /// Measure deliveries per second to many proxies of one channel
     Fanout(BenchFanout),
     /// Measure the creation time, memory and CPU use of many idle channels
     Channels(BenchChannels),
@@ -133,9 +133,9 @@ pub struct BenchWorkloads {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 #[non_exhaustive]
 pub enum WorkloadRow {
-    /// Publish 1,000,000 events while a durable proxy keeps them, and without a proxy.
+    /// Publish 1,000,000 events while a proxy keeps them, and without a proxy.
     Kept,
-    /// Publish 1,000,000 events while a durable consumer acknowledges them, and without a consumer.
+    /// Publish 1,000,000 events while a proxy's consumer acknowledges them, and without a consumer.
     Pipeline,
     /// Publish 1,000,000 events to 1,000 channels in turn, and to one, while proxies keep them.
     Channels,
@@ -384,7 +384,7 @@ pub struct BenchSupply {
     /// Number of events in each request, with --via http [default: 1].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub batch: Option<u64>,
-    /// Number of durable proxies to create, with no clients attached. They keep the events until
+    /// Number of proxies to create, with no clients attached. They keep the events until
     /// the run ends, up to the channel's max_queue_bytes. With 0, `publish` lets the channel drop
     /// its events [default: 1 for each channel with `publish`, 0 with `pipeline`].
     #[arg(long, value_parser = clap::value_parser!(u64).range(0..=1000))]
@@ -415,7 +415,7 @@ pub struct BenchConsume {
     /// Consume while publishing instead of afterwards.
     #[arg(long)]
     pub live: bool,
-    /// Number of connections that share one durable consumer.
+    /// Number of connections that share one proxy.
     #[arg(long, default_value_t = 1)]
     pub connections: usize,
     /// Maximum number of unacknowledged deliveries, over all connections
@@ -434,7 +434,7 @@ pub struct BenchConsume {
     pub content: BenchContent,
 }
 
-/// Event priorities and timeouts, and the consumer's QoS, which may order by them.
+/// Event priorities and timeouts, and the proxy's QoS, which may order by them.
 #[derive(Debug, Clone, Default, Args)]
 pub struct BenchOrder {
     /// Number of different priorities to cycle through.
@@ -443,7 +443,7 @@ pub struct BenchOrder {
     /// Number of different event timeouts to cycle through, each an hour or more; 0 sets none.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=1000))]
     pub timeouts: u16,
-    /// Set a QoS property of the consumer, such as order_policy=priority; repeatable.
+    /// Set a QoS property of the proxy, such as order_policy=priority; repeatable.
     #[arg(long = "qos", value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = values::property_value)]
     pub qos: Vec<QosEntry>,
 }
@@ -520,10 +520,10 @@ pub struct BenchHistory {
 pub struct BenchFanout {
     #[command(flatten)]
     pub target: BenchTarget,
-    /// Number of events to publish; each consumer receives all of them.
+    /// Number of events to publish; each proxy receives all of them.
     #[arg(long, default_value_t = 20_000)]
     pub count: u64,
-    /// Number of durable consumers.
+    /// Number of proxies, each with one consumer.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub consumers: u64,
     /// Number of connections that the consumers share.
@@ -577,10 +577,10 @@ pub struct BenchFailover {
     /// Number of connections for the background load.
     #[arg(long, default_value_t = 1)]
     pub connections: usize,
-    /// Backlog of a consumer whose next delivery is also timed; 0 creates no consumer.
+    /// Backlog of a proxy whose next delivery is also timed; 0 creates no proxy.
     #[arg(long, default_value_t = 0, value_name = "EVENTS", value_parser = clap::value_parser!(u64).range(..=1 << 40))]
     pub pending: u64,
-    /// Number of consumers, each with the whole --pending backlog. All get --qos, and all but the
+    /// Number of proxies, each with the whole --pending backlog. All get --qos, and all but the
     /// first also a mix of policies. The time reported is that of the slowest.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub consumers: u64,

@@ -20,7 +20,7 @@ pub enum Bridge {
   aqueduct bridge add hq --to g1:7400 --export logs --rate 500 --qos max_events_per_consumer=100000
 
 Events published from now on are exported, and those that wait for a channel's first proxy. While the remote cluster is unreachable they queue \
-here, as for any durable consumer; --qos sets the queue's limit and its discard policy.")]
+here, as for any proxy; --qos sets the queue's limit and its discard policy.")]
     Add(Box<BridgeAdd>),
     /// Change a bridge; the events that wait for it stay
     #[command(after_help = "Examples:
@@ -105,7 +105,7 @@ pub struct BridgeAdd {
     #[arg(long, value_name = "[CHANNEL:]EXPR", allow_hyphen_values = true, requires = "import")]
     pub import_filter: Vec<String>,
     /// Name of this cluster in `pub --to`. Events addressed only to other clusters are not
-    /// imported [default: the name of the member that the token belongs to].
+    /// imported [default: the name of the member cluster that the token belongs to].
     #[arg(long, value_name = "NAME")]
     pub known_as: Option<Name>,
     /// Take over the exports of BRIDGE while it has been disconnected for several seconds.

@@ -6,7 +6,7 @@ use crate::support::values::item;
 use crate::types::{Name, Seq, SeqRange};
 use crate::wire::admin::DeadLetterFilter;
 
-/// Dead letters are events that a durable consumer gave up, explicitly or after --max-deliveries.
+/// Dead letters are events that a proxy gave up, explicitly or after --max-deliveries.
 #[derive(Debug, Subcommand)]
 pub enum Dead {
     /// List dead letters, oldest first
@@ -32,10 +32,10 @@ pub enum Dead {
         /// Sequence of the dead letter, as shown by `dead ls`.
         seq: Seq,
     },
-    /// Redeliver dead letters to the consumer that gave them up
+    /// Redeliver dead letters to the proxy that gave them up
     #[command(
         after_help = "Each dead letter is republished on its original channel and removed from the \
-        dead-letter channel, atomically and once. Other consumers receive it only with --to-all. \
+        dead-letter channel, atomically and once. Other proxies receive it only with --to-all. \
         If a dead letter cannot be replayed, it stays and the command exits with 3.
 
 Examples:
@@ -46,7 +46,7 @@ Examples:
     Replay {
         #[command(flatten)]
         letters: DeadLetterSelection,
-        /// Redeliver to all durable consumers of the channel.
+        /// Redeliver to all proxies of the channel.
         #[arg(long)]
         to_all: bool,
         /// Do not ask, although a limit or a filter may drop events.

@@ -6,7 +6,7 @@ use super::ProxyName;
 use crate::support::values::{start, type_pattern};
 use crate::types::{Name, Seq, Start, TypePattern};
 
-/// A channel retains the events that are pending for a consumer, and its history.
+/// A channel retains the events that are pending for a proxy, and its history.
 #[derive(Debug, Subcommand)]
 pub enum Events {
     /// List retained events, oldest first

@@ -15,7 +15,7 @@ pub enum Filter {
   aqueduct filter set orders \"type LIKE 'shop.%'\" --admin fast
   aqueduct filter set orders 'EXISTS customer' --supplier-admin shops
 
-A consumer's new filter applies to all of its unsettled events: those that do not pass are settled \
+A proxy's new filter applies to all of its unsettled events: those that do not pass are settled \
 as filtered. A supplier admin refuses the events that do not pass.")]
     Set {
         #[command(flatten)]
@@ -61,7 +61,7 @@ the expression does not parse.")]
 pub struct FilterTarget {
     /// Name of the channel.
     pub channel: Name,
-    /// Apply to this proxy (durable consumer).
+    /// Apply to this proxy.
     #[arg(long, value_name = "NAME")]
     pub proxy: Option<Name>,
     /// Apply to this consumer admin, and so to all of its proxies.

@@ -72,7 +72,7 @@ Examples:
         all: bool,
     },
     /// Start delayed jobs now
-    #[command(after_help = "The events become due for all consumers of the channel.
+    #[command(after_help = "The events become due for all proxies of the channel.
 
 Example:
   aqueduct jobs start orders billing 17")]

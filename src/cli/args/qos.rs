@@ -81,13 +81,13 @@ pub struct QosTarget {
     /// Apply to this consumer admin instead of the channel.
     #[arg(long, value_name = "NAME", group = "whose")]
     pub admin: Option<Name>,
-    /// Apply to this proxy (durable consumer) instead of the channel.
+    /// Apply to this proxy instead of the channel.
     #[arg(long, value_name = "NAME", group = "whose")]
     pub proxy: Option<Name>,
     /// Apply to this supplier admin instead of the channel.
     #[arg(long, value_name = "NAME", group = "whose")]
     pub supplier_admin: Option<Name>,
-    /// Apply to this named lane (a supplier's proxy) instead of the channel.
+    /// Apply to this named lane instead of the channel.
     #[arg(long, value_name = "NAME", group = "whose")]
     pub lane: Option<Name>,
 }
@@ -111,7 +111,7 @@ impl QosTarget {
 }
 
 const SUBSCRIBE_HELP: &str = "A proxy or admin without patterns matches every type, so the first pattern \
-narrows the subscription. A proxy receives an event only if both the proxy and its admin match \
+narrows what it receives. A proxy receives an event only if both the proxy and its admin match \
 its type. Quote patterns, or the shell expands *.";
 
 #[derive(Debug, Subcommand)]
@@ -141,7 +141,7 @@ pub enum Admin {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Add event type patterns to an admin's subscription
+    /// Add event type patterns to an admin
     #[command(after_help = SUBSCRIBE_HELP)]
     Subscribe(AdminTypes),
     /// Remove event type patterns from an admin; with none left it matches every type
@@ -209,7 +209,7 @@ impl AdminName {
 
 #[derive(Debug, Subcommand)]
 pub enum Proxy {
-    /// Create a durable proxy, to which consumers attach by name
+    /// Create a proxy, to which consumers attach by name
     #[command(after_help = "Examples:
   aqueduct proxy create orders billing --admin fast --from all
   aqueduct proxy create orders europe --filter \"region IN ('eu', 'uk')\"
@@ -224,7 +224,7 @@ pub enum Proxy {
     },
     /// Show a proxy's delivery settings, QoS and event counts
     Show(ProxyName),
-    /// Remove a durable proxy; its unsettled events are no longer retained for it
+    /// Remove a proxy; its unsettled events are no longer retained for it
     #[command(visible_alias = "delete")]
     Rm {
         #[command(flatten)]
@@ -236,7 +236,7 @@ pub enum Proxy {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Add event type patterns to a proxy's subscription
+    /// Add event type patterns to a proxy
     #[command(after_help = SUBSCRIBE_HELP)]
     Subscribe(ProxyTypes),
     /// Remove event type patterns from a proxy; with none left it matches every type
@@ -294,7 +294,7 @@ pub struct ProxyCreate {
     /// limit [default: inherited, else 25, or no limit if the proxy keeps an order].
     #[arg(long, value_name = "N")]
     pub max_deliveries: Option<u32>,
-    /// Maximum number of unsettled events, over all clients of the consumer
+    /// Maximum number of unsettled events, over all clients of the proxy
     /// [default: inherited, else 32768].
     #[arg(long, value_name = "N")]
     pub max_in_flight: Option<u32>,
@@ -320,21 +320,21 @@ pub struct ProxyTypes {
     pub dry_run: bool,
 }
 
-/// A durable proxy of a channel.
+/// A proxy of a channel.
 #[derive(Debug, Args)]
 pub struct ProxyName {
     /// Name of the channel.
     pub channel: Name,
-    /// Name of the proxy (the durable consumer).
+    /// Name of the proxy.
     pub name: Name,
 }
 
-/// A durable proxy or a named lane of a channel.
+/// A proxy or a named lane of a channel.
 #[derive(Debug, Args)]
 pub struct ProxyOrLane {
     #[command(flatten)]
     pub of: ProxyName,
-    /// Treat NAME as a lane (a supplier's proxy).
+    /// Treat NAME as a supplier's lane instead of a proxy.
     #[arg(long)]
     pub lane: bool,
 }

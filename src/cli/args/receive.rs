@@ -14,11 +14,11 @@ use crate::types::{Name, Start, TypePattern};
 pub struct Subscribe {
     /// Channel to receive from.
     pub channel: Name,
-    /// Attach to this durable consumer, creating it if needed. The cluster keeps its position, and
+    /// Attach to this proxy, creating it if needed. The cluster keeps its position, and
     /// clients with the same name share its events.
     #[arg(long, visible_alias = "proxy")]
     pub name: Option<Name>,
-    /// Start position of a new consumer: new, all, a sequence, last:N (the newest N events), or a
+    /// Start position of a new proxy: new, all, a sequence, last:N (the newest N events), or a
     /// time such as -2h or 2027-01-31T12:00:00Z; also seq:N and time:T [default: new; a channel's
     /// first proxy begins with the events that wait for it].
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
@@ -44,14 +44,14 @@ pub struct Subscribe {
     #[arg(long, alias = "cloud-event")]
     pub cloud_events: bool,
     /// Event types to receive: 'domain::type', or 'type' in any domain; `*` matches any text.
-    /// Repeatable. Must match the types of an existing durable consumer [default: all].
+    /// Repeatable. Must match the types of an existing proxy [default: all].
     #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
     pub types: Vec<TypePattern>,
     /// Receive only the events that pass this filter, such as "region = 'eu' AND data.total > 100".
-    /// Must match the filter of an existing durable consumer [default: none].
+    /// Must match the filter of an existing proxy [default: none].
     #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<String>,
-    /// How to settle each event of a durable consumer. Without it, each is acknowledged once it is
+    /// How to settle each event of a proxy. Without it, each is acknowledged once it is
     /// printed, and in a pipe once it has left the pipe; a pipe then needs --max, --until or
     /// --idle-exit.
     #[arg(long, value_enum, ignore_case = true, requires_if("manual", "name"))]
@@ -68,7 +68,7 @@ pub struct Handling {
     /// Run COMMAND with `sh -c` for each event, one at a time. Exit status 0 acknowledges the
     /// event; any other counts as a failed delivery. The lease is renewed while COMMAND runs.
     ///
-    /// A failed event comes again after the consumer's redelivery_delay. Without one, the pause
+    /// A failed event comes again after the proxy's redelivery_delay. Without one, the pause
     /// doubles from a second to an hour, or to its redelivery_delay_max.
     ///
     /// COMMAND and its children get SIGTERM, and SIGKILL two seconds later, if the job is cancelled,
@@ -92,8 +92,8 @@ pub struct Handling {
     pub raw: bool,
 }
 
-/// Settings that apply when a durable consumer is created. Without a name, any of them gives the
-/// client a private consumer, which is deleted some time after the client has gone.
+/// Settings that apply when a proxy is created. Without a name, any of them gives the
+/// client a private proxy, which is deleted some time after the client has gone.
 #[derive(Debug, Clone, Args)]
 pub struct ConsumerSettings {
     /// Redeliver an event that is not settled within this time, in seconds or with a unit (500ms,
@@ -104,16 +104,16 @@ pub struct ConsumerSettings {
     /// limit [default: inherited, else 25, or no limit if the proxy keeps an order].
     #[arg(long, value_name = "N")]
     pub max_deliveries: Option<u32>,
-    /// Maximum number of unsettled events, over all clients of the consumer
+    /// Maximum number of unsettled events, over all clients of the proxy
     /// [default: inherited, else 32768].
     #[arg(long, value_name = "N")]
     pub max_in_flight: Option<u32>,
-    /// Consumer admin to create the consumer in. Must match that of an existing consumer
+    /// Consumer admin to create the proxy in. Must match that of an existing proxy
     /// [default: default].
     #[arg(long, value_name = "NAME")]
     pub admin: Option<Name>,
-    /// Set a QoS property of a new consumer, such as order_policy=priority; repeatable. Must match
-    /// the value of an existing consumer. `aqueduct qos properties` lists them.
+    /// Set a QoS property of a new proxy, such as order_policy=priority; repeatable. Must match
+    /// the value of an existing proxy. `aqueduct qos properties` lists them.
     #[arg(long, value_name = "PROPERTY=VALUE", value_delimiter = ',', value_parser = property_value)]
     pub qos: Vec<QosEntry>,
 }
@@ -136,10 +136,10 @@ pub enum SubAck {
 pub struct Pull {
     /// Channel to fetch from.
     pub channel: Name,
-    /// Durable consumer to fetch for; created if it does not exist.
+    /// Proxy to fetch for; created if it does not exist.
     #[arg(long, visible_alias = "proxy")]
     pub name: Name,
-    /// Start position of a new consumer: new, all, a sequence, last:N (the newest N events), or a
+    /// Start position of a new proxy: new, all, a sequence, last:N (the newest N events), or a
     /// time such as -2h or 2027-01-31T12:00:00Z; also seq:N and time:T [default: all].
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = start)]
     pub from: Option<Start>,
@@ -153,11 +153,11 @@ pub struct Pull {
     #[arg(long, alias = "cloud-event")]
     pub cloud_events: bool,
     /// Event types to receive: 'domain::type', or 'type' in any domain; `*` matches any text.
-    /// Repeatable. Must match the types of an existing durable consumer [default: all].
+    /// Repeatable. Must match the types of an existing proxy [default: all].
     #[arg(long = "type", value_name = "PATTERN", value_parser = type_pattern)]
     pub types: Vec<TypePattern>,
     /// Receive only the events that pass this filter, such as "region = 'eu' AND data.total > 100".
-    /// Must match the filter of an existing durable consumer [default: none].
+    /// Must match the filter of an existing proxy [default: none].
     #[arg(long, value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<String>,
     /// How to settle the fetched events. Without it, each is acknowledged once it is printed, and in a
@@ -165,7 +165,7 @@ pub struct Pull {
     #[arg(long, value_enum, ignore_case = true)]
     pub ack: Option<PullAck>,
     /// How long the fetched events stay leased, in seconds or with a unit (500ms, 30m), at most 12h; 0
-    /// ends the lease at once, as a failed delivery [default: the consumer's ack_wait].
+    /// ends the lease at once, as a failed delivery [default: the proxy's ack_wait].
     #[arg(long, value_name = "DURATION", value_parser = lease, allow_hyphen_values = true)]
     pub lease: Option<Duration>,
     /// Return the events only after their leases are committed, so that no change of leader gives
@@ -191,7 +191,7 @@ pub enum PullAck {
 pub struct Token {
     /// Channel that the event was received from.
     pub channel: Name,
-    /// Name of the durable consumer.
+    /// Name of the proxy.
     pub name: Name,
     /// Delivery token that `pull` or `sub` printed.
     pub token: String,
@@ -203,7 +203,7 @@ pub struct Touch {
     #[command(flatten)]
     pub token: Token,
     /// The lease ends this long from now, in seconds or with a unit (500ms, 30m), at most 12h; 0 ends
-    /// it as a failed delivery [default: the consumer's ack_wait, or the rest of a longer lease].
+    /// it as a failed delivery [default: the proxy's ack_wait, or the rest of a longer lease].
     #[arg(long, value_name = "DURATION", value_parser = lease, allow_hyphen_values = true)]
     pub lease: Option<Duration>,
 }
