@@ -42,7 +42,7 @@ jobs:
           init-shell: none
       - name: Own the checkout, or git refuses it
         run: chown -R root:root .
-      - run: .ci/run
+      - run: .ci/run --here
 
   # The README's commands, with the system's own bash 3.2.
   macos:
