@@ -26,6 +26,12 @@ async fn the_command_line_refuses_what_would_have_no_effect() {
         ("qos set u KeepLastAge=3600", "write the unit"),
         ("channel create v --history-age 60", "history_age=60 has no unit"),
         ("pub u x --ttl 3600", "write the unit"),
+        ("proxy create a typed --type order.%", "write * for any text: 'order.*'"),
+        ("admin create a typed --type order.#", "write * for any text"),
+        ("proxy subscribe a w order.>", "write * for any text"),
+        ("sub a --type order.% --max 1", "write * for any text"),
+        ("sub a --name typed --type order.% --max 1", "write * for any text"),
+        ("bridge add far --to 127.0.0.1:1 --export a:order.%", "write * for any text"),
     ] {
         let output = cluster.run(&line.split(' ').collect::<Vec<_>>()).await;
         let said = both(&output);

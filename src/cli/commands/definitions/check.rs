@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use aqueduct_pure::filter::check_unless_stored;
+use aqueduct_pure::filter::{check_new_patterns, check_unless_stored};
 
 use super::delta;
 use super::model::{Cluster, Definition, Definitions, Key, Kind, Scope, Settings, is_automatic};
@@ -10,7 +10,8 @@ use super::parse::File;
 use super::plan::{Change, Plan};
 use super::source::Fault;
 use crate::types::{
-    Code, Direction, Name, QosKey, QuotaResource, QuotaSpec, Rejection, Right, UserRole, advice,
+    Code, Direction, Name, QosKey, QuotaResource, QuotaSpec, Rejection, Right, Subscription,
+    UserRole, advice,
 };
 
 pub fn scope(file: &File, scope: &Scope) -> Result<(), Fault> {
@@ -141,17 +142,21 @@ fn possible(cluster: &Cluster, change: &Change) -> Result<(), Rejection> {
     }
 }
 
-/// Refuses a filter with a mistake, unless the cluster has it already.
+/// Refuses patterns or a filter with a mistake, unless the cluster has them already.
 fn filters(change: &Change) -> Result<(), Rejection> {
+    let check = |asked: &Subscription, stored: Option<&Subscription>| {
+        check_new_patterns(asked.iter(), stored)?;
+        check_unless_stored(asked, stored.and_then(Subscription::filter))
+    };
     match (&change.old, &change.new) {
         (old, Some(Definition::Settings(new))) => {
             let old = old.as_ref().and_then(Definition::settings);
-            check_unless_stored(&new.types, old.and_then(|old| old.types.filter()))
+            check(&new.types, old.map(|old| &old.types))
         }
         (old, Some(Definition::Bridge(new, _))) => new.legs.iter().try_for_each(|leg| {
             let legs = if let Some(Definition::Bridge(old, _)) = old { &old.legs[..] } else { &[] };
             let stored = legs.iter().find(|old| (old.way, old.source()) == (leg.way, leg.source()));
-            check_unless_stored(&leg.types, stored.and_then(|old| old.types.filter()))
+            check(&leg.types, stored.map(|old| &old.types))
         }),
         _ => Ok(()),
     }

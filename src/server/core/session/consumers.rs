@@ -29,11 +29,13 @@ pub(super) struct Consumer {
     _permit: Option<SubscriberPermit>,
 }
 
-/// Refuses a filter with a mistake, unless it is already in use.
+/// Refuses patterns or a filter with a mistake, unless they are already in use.
 fn check_filter(attach: &Attach, view: &impl View) -> Result<(), Rejection> {
     let in_use =
         |types: &Subscription| Ok(types.filter().map_or(Ok(()), filter::check_storable)?);
-    let new = |types: &Subscription, stored: Option<&str>| {
+    let new = |types: &Subscription, stored: Option<&Subscription>| {
+        filter::check_new_patterns(types.iter(), stored)?;
+        let stored = stored.and_then(Subscription::filter);
         if types.filter().is_some() && !KEY_IN_FILTERS.is_in(view.protocol()) {
             filter::check_for_older_nodes(types, stored)?;
         }
@@ -44,9 +46,8 @@ fn check_filter(attach: &Attach, view: &impl View) -> Result<(), Rejection> {
         AttachTarget::Volatile { types, .. } => new(types, None),
         AttachTarget::Durable { name, types, .. } if is_of_bridge(name) => in_use(types),
         AttachTarget::Durable { name, types, .. } => {
-            let stored =
-                view.channel(&attach.channel).and_then(|of| view.proxy_filter(of.id, name));
-            new(types, stored.as_deref())
+            let stored = view.channel(&attach.channel).and_then(|of| view.proxy_types(of.id, name));
+            new(types, stored.as_ref())
         }
     }
 }
@@ -196,8 +197,9 @@ impl Session {
         }
         // If the proxy exists, the machine checks that its settings match the request.
         let channel_id = channel.id;
+        let stored = view.proxy_types(channel_id, &name);
         let types =
-            filter::with_existing_text(types, view.proxy_filter(channel_id, &name).as_deref());
+            filter::with_existing_text(types, stored.as_ref().and_then(Subscription::filter));
         let command = Command::CreateProxy { channel: channel_id, name, start, admin, qos, types };
         if let Err(rejection) = view.check_given_values(&command) {
             return self.attach_failed(&attach, true, rejection);

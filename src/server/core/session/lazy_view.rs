@@ -11,7 +11,7 @@ use crate::core::delivery::{Cluster, Handle};
 use crate::core::machine::Command;
 use crate::types::{
     ChannelId, Code, LaneId, LaneQos, MemberCluster, Name, ProxyId, Rejection, Seq, Start,
-    Timestamp, TokenDigest,
+    Subscription, Timestamp, TokenDigest,
 };
 use crate::wire::OpenLane;
 
@@ -65,8 +65,8 @@ impl<C: Cluster> View for LazyView<'_, C> {
         self.cluster.read(|machine| MachineView(machine).proxy(channel, name))
     }
 
-    fn proxy_filter(&self, channel: ChannelId, name: &Name) -> Option<String> {
-        self.cluster.read(|machine| MachineView(machine).proxy_filter(channel, name))
+    fn proxy_types(&self, channel: ChannelId, name: &Name) -> Option<Subscription> {
+        self.cluster.read(|machine| MachineView(machine).proxy_types(channel, name))
     }
 
     fn place_of(&self, proxy: ProxyId) -> Option<(Name, Name)> {

@@ -9,7 +9,7 @@ use crate::core::access::{InternalToken, Principal};
 use crate::core::machine::{Command, Lane, Machine};
 use crate::types::{
     ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, QosKey, Rejection, Seq, Side, Start,
-    Timestamp, TokenDigest,
+    Subscription, Timestamp, TokenDigest,
 };
 use crate::wire::{LaneTarget, OpenLane};
 
@@ -66,9 +66,9 @@ impl View for MachineView<'_> {
         Some(ProxyView { id, revision: proxy.revision(), qos: proxy.qos().clone() })
     }
 
-    fn proxy_filter(&self, channel: ChannelId, name: &Name) -> Option<String> {
+    fn proxy_types(&self, channel: ChannelId, name: &Name) -> Option<Subscription> {
         let id = self.0.channel(channel)?.proxy(name)?;
-        self.0.proxy(id)?.types().filter().map(str::to_string)
+        Some(self.0.proxy(id)?.types().clone())
     }
 
     fn place_of(&self, proxy: ProxyId) -> Option<(Name, Name)> {

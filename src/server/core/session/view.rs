@@ -6,7 +6,7 @@ use crate::core::access::{InternalToken, Principal};
 use crate::core::machine::Command;
 use crate::types::{
     ChannelId, LaneId, LaneQos, MemberCluster, Name, ProxyId, Qos, Rejection, Seq, Start,
-    Timestamp, TokenDigest,
+    Subscription, Timestamp, TokenDigest,
 };
 use crate::wire::OpenLane;
 
@@ -100,8 +100,8 @@ pub trait View {
     /// The id that a seek has given the proxy of this former id.
     fn moved_to(&self, former: ProxyId) -> Option<ProxyId>;
 
-    /// The own filter of the durable proxy of this name, if it has one.
-    fn proxy_filter(&self, channel: ChannelId, name: &Name) -> Option<String>;
+    /// The own patterns and filter of the durable proxy of this name, if it exists.
+    fn proxy_types(&self, channel: ChannelId, name: &Name) -> Option<Subscription>;
 
     /// The filter of the lane's supplier admin, if it has one.
     fn supplier_filter(&self, lane: LaneId) -> Option<SupplierFilterView>;

@@ -45,7 +45,7 @@ impl AdminContext {
         mut spec: BridgeSpec,
     ) -> Result<Draft, Rejection> {
         for leg in &spec.legs {
-            self.check_leg_filter(&name, (leg.way, leg.source()), leg.types.filter())?;
+            self.check_leg(&name, (leg.way, leg.source()), &leg.types)?;
         }
         spec.tag = self.env().random();
         Ok(Box::new(move |machine| {
@@ -77,7 +77,8 @@ impl AdminContext {
     ) -> Result<Draft, Rejection> {
         for leg in &update.legs {
             let filter = leg.filter.as_deref().filter(|filter| !filter.trim().is_empty());
-            self.check_leg_filter(&name, (leg.way, &leg.source), filter)?;
+            let asked = Subscription::from_iter(leg.patterns.iter().flatten().cloned());
+            self.check_leg(&name, (leg.way, &leg.source), &asked.with_filter(filter))?;
         }
         Ok(Box::new(move |machine| {
             // Stored addresses go on as they are, unless they get their first token.
@@ -92,24 +93,24 @@ impl AdminContext {
         }))
     }
 
-    /// Refuses a filter with a mistake, unless that leg has it already.
-    fn check_leg_filter(
+    /// Refuses patterns or a filter with a mistake, unless that leg has them already.
+    fn check_leg(
         &self,
         bridge: &Name,
         place: (Direction, &Name),
-        filter: Option<&str>,
+        asked: &Subscription,
     ) -> Result<(), Rejection> {
         let stored = self.replica().read(|machine| {
             let legs = &machine.bridge(bridge)?.spec().legs;
-            let leg = legs.iter().find(|leg| (leg.way, leg.source()) == place)?;
-            leg.types.filter().map(String::from)
+            legs.iter().find(|leg| (leg.way, leg.source()) == place).map(|leg| leg.types.clone())
         });
-        let (asked, stored) = (Subscription::default().with_filter(filter), stored.as_deref());
+        filter::check_new_patterns(asked.iter(), stored.as_ref())?;
+        let stored = stored.as_ref().and_then(Subscription::filter);
         // The other cluster evaluates the filter of an import, and its release is not known here.
         if place.0 == Direction::Import {
-            filter::check_for_older_nodes(&asked, stored)?;
+            filter::check_for_older_nodes(asked, stored)?;
         }
-        self.replica().read(|machine| super::filters::check_filter(machine, &asked, stored))
+        self.replica().read(|machine| super::filters::check_filter(machine, asked, stored))
     }
 
     /// The legs that an update is about to remove.

@@ -98,9 +98,7 @@ pub(super) fn check_filter(
 }
 
 fn stored_filter(machine: &Machine, target: &Target) -> Result<Option<String>, Rejection> {
-    let found = ResolvedTarget::new(machine, target)?;
-    let admin = found.admin.as_ref().map(|(_, _, admin)| &admin.types);
-    Ok(found.proxy.map(Proxy::types).or(admin).and_then(text))
+    Ok(ResolvedTarget::new(machine, target)?.types().and_then(text))
 }
 
 fn text(subscription: &Subscription) -> Option<String> {

@@ -137,6 +137,7 @@ impl AdminContext {
         Ok(Box::new(move |machine| {
             let found = find_channel(machine, &channel)?;
             let stored = found.admins().get(side, &name).unwrap_or_default();
+            filter::check_new_patterns(types.iter(), Some(&stored.types))?;
             check_filter(machine, &types, stored.types.filter())?;
             Ok(Command::CreateAdmin { channel: found.id(), side, name, qos, types })
         }))
@@ -211,6 +212,7 @@ impl AdminContext {
             if existing.is_none() {
                 start.or_new().check(&channel, next_seq.unwrap_or(1), now)?;
             }
+            filter::check_new_patterns(types.iter(), existing.map(Proxy::types))?;
             let stored = existing.and_then(|proxy| proxy.types().filter());
             check_filter(machine, &types, stored)?;
             let types = filter::with_existing_text(types, stored);
@@ -318,11 +320,9 @@ pub(super) fn draft_types(
     remove: Vec<TypePattern>,
 ) -> Draft {
     Box::new(move |machine| {
-        Ok(Command::Subscribe {
-            target: ResolvedTarget::new(machine, &target)?.target(),
-            add,
-            remove,
-        })
+        let found = ResolvedTarget::new(machine, &target)?;
+        filter::check_new_patterns(&add, found.types())?;
+        Ok(Command::Subscribe { target: found.target(), add, remove })
     })
 }
 

@@ -2,7 +2,7 @@
 
 use crate::core::machine::{self, Admin, Channel, Lane, Machine, Proxy};
 use crate::operations::admin::rejections::{unknown_channel, unknown_proxy};
-use crate::types::{Code, Level, Name, Qos, QosSource, Rejection, Side, advice};
+use crate::types::{Code, Level, Name, Qos, QosSource, Rejection, Side, Subscription, advice};
 use crate::wire::admin::Target;
 
 /// A target, resolved together with the levels that it inherits from.
@@ -53,6 +53,11 @@ impl<'a> ResolvedTarget<'a> {
             (.., Some((side, name, _))) => machine::Target::Admin(channel, *side, name.clone()),
             (.., None) => machine::Target::Channel(channel),
         }
+    }
+
+    /// The patterns and the filter of a proxy or an admin. A lane has those of its admin.
+    pub fn types(&self) -> Option<&Subscription> {
+        self.proxy.map(Proxy::types).or(self.admin.as_ref().map(|(_, _, admin)| &admin.types))
     }
 
     /// The properties set at each level, from the target's own up to the channel's.
