@@ -9,7 +9,7 @@ use super::hints::{self, brief};
 use super::lexer::is_word_char;
 use super::number::Number;
 use super::parse_error::ParseError;
-use super::syntax::{Arithmetic, Comparison, Expr, Kind, Logic, Place, Reference, Span};
+use super::syntax::{Arithmetic, Comparison, Expr, KEY, Kind, Logic, Place, Reference, Span};
 use super::value::{Type, Value};
 
 /// The first mistake. One that no cluster can have stored comes before the others.
@@ -53,6 +53,7 @@ impl Lint<'_> {
                         self.check_left_of_test(left, expr);
                     }
                 }
+                self.check_unquoted_id(left, right);
                 if comparison.is_ordering() {
                     self.check_number(left);
                     self.check_number(right);
@@ -113,6 +114,21 @@ impl Lint<'_> {
         let span = Span { start: read.span.start, end: read.span.end + tail.len() };
         let hint = format!("write {}, or put spaces around '-'", shorten(&instead, 160));
         self.refuse(span, &format!("{} is a subtraction", brief(span.of(self.text))), &hint);
+    }
+
+    /// `key = c-17` subtracts 17 from a field named `c`.
+    fn check_unquoted_id(&mut self, left: &Expr, right: &Expr) {
+        let names = [KEY, "partitionkey", "id", "subject", "type", "source"];
+        let written = right.span.of(self.text);
+        if let Kind::Read(Reference { place: Place::Attribute { lower, .. }, .. }) = &left.kind
+            && names.contains(&&**lower)
+            && let Kind::Arithmetic(..) = right.kind
+            && written.chars().all(|c| is_word_char(c) || c == '-')
+        {
+            let cause = format!("{} is a subtraction", brief(written));
+            let hint = format!("write '{}' for a text, or put spaces around '-'", brief(written));
+            self.refuse_unless_stored(right.span, &cause, &hint);
+        }
     }
 
     /// `"region" = 'eu'` compares two texts.

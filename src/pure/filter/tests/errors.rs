@@ -103,6 +103,7 @@ fn expressions_that_resemble_mistakes_are_taken() {
         region = "eu" AND "eu" = region AND "eu" IN (a, b)
         ttl - hop > 0 AND hop-1 > 0 AND data.a-data.b > 0
         NOT (region = 'eu') AND NOT urgent = TRUE AND NOT EXISTS a
+        id = n - 1 AND n = m-1 AND id = -1
         a AND b OR c
         a OR (b AND c)
         (n % 2) IN (0) AND n > '5'
@@ -124,6 +125,8 @@ fn a_mistake_that_a_cluster_may_have_stored_is_refused_unless_it_is_repeated() {
         a XOR b AND c → a XOR b AND c → parentheses
         'vip' IN (data.tags) → 'vip' IN (data.tags) → 'vip' IN data.tags
         type LIKE 'shop.*' → 'shop.*' → 'shop.%'
+        key = c-17 → c-17 → 'c-17'
+        subject != 2027-01-31 → 2027-01-31 → '2027-01-31'
         (type NOT LIKE 'shop.*') AND a → 'shop.*' → 'shop.%'
     "#;
     check_errors(table, true);
