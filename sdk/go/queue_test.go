@@ -237,6 +237,7 @@ func TestAChangeThatLosesJobsNeedsAUnitAndConsent(t *testing.T) {
 	q := queueOf[int](r, nil)
 	must(q.EnqueueBatch(r.ctx, make([]Message[int], 3)))
 	says(t, r.EnsureChannel(r.ctx, r.name, &ChannelOptions{QoS: QoS{"timeout": 60}, Update: true}), "has no unit")
+	says(t, r.EnsureChannel(r.ctx, r.name, &ChannelOptions{QoS: QoS{"redelivery_delay": 30}, Update: true}), "has no unit")
 	limited := &QueueOptions{QoS: QoS{"max_events_per_consumer": 1}, Update: true}
 	unconsenting := must(NewQueue[int](r.ctx, r.Client, r.name, limited))
 	must(unconsenting.Enqueue(r.ctx, 0, nil))

@@ -91,8 +91,9 @@ func (call caller) change(ctx context.Context, method, path string, settings any
 func lacksUnit(property string, value any) bool {
 	number, err := strconv.ParseFloat(fmt.Sprint(value), 64)
 	losing := []string{"timeout", "historyage", "retention", "keeplastage", "inactivityexpiry", "dedupwindow"}
+	failing := []string{"ackwait", "redeliverydelay", "redeliverydelaymax"}
 	name := plainName(property)
-	return err == nil && number > 0 && (slices.Contains(losing, name) || name == "ackwait" && number < 1000)
+	return err == nil && number > 0 && (slices.Contains(losing, name) || slices.Contains(failing, name) && number < 1000)
 }
 
 // plainName is the same for order_policy and OrderPolicy.

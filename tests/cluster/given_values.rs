@@ -23,6 +23,7 @@ async fn the_command_line_refuses_what_would_have_no_effect() {
         ("channel create u --qos timeout=60", "write the unit, as in 60s"),
         ("channel create u --qos timeout=60ms,history_age=0,ack_wait=5000", ""),
         ("qos set u ack_wait=30", "write the unit"),
+        ("qos set u redelivery_delay=30", "write the unit"),
         ("qos set u KeepLastAge=3600", "write the unit"),
         ("channel create v --history-age 60", "history_age=60 has no unit"),
         ("pub u x --ttl 3600", "write the unit"),

@@ -221,6 +221,8 @@ def test_a_time_that_deletes_needs_its_unit(value: Any) -> None:
         client.ensure_channel("mails", qos={"Timeout": value})
     with pytest.raises(ValueError, match="has no unit"):
         client.queue("mails", keep_results=str(value))
+    with pytest.raises(ValueError, match="has no unit"):
+        client.ensure_channel("mails", qos={"redelivery_delay": value})
     client.ensure_channel("mails", qos={"keep_last_age": 0, "ack_wait": 2000})
 
 

@@ -106,7 +106,7 @@ async fn keys_stay_in_order_through_failures_and_the_death_of_the_leader() {
         ..status(if fails(earlier) { 500 } else { 200 })
     })
     .await;
-    create(&cluster, "hook", &receiver.url, &["--qos", "redelivery_delay=10"]).await;
+    create(&cluster, "hook", &receiver.url, &["--qos", "redelivery_delay=10ms"]).await;
     cluster.lines(&["proxy", "suspend", "default", "hook"]).await;
     for key in ["a", "b", "c"] {
         cluster.lines(&["pub", "default", "--key", key, "--count", &EACH.to_string()]).await;

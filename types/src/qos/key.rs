@@ -80,6 +80,9 @@ impl QosKey {
             QosKey::TIMEOUT => "events expire",
             // A larger number is rarely meant as seconds.
             QosKey::ACK_WAIT if number < 1000 => "a delivery that is not acknowledged fails",
+            QosKey::REDELIVERY_DELAY | QosKey::REDELIVERY_DELAY_MAX if number < 1000 => {
+                "a failed event uses its next attempt"
+            }
             QosKey::HISTORY_AGE | QosKey::RETENTION => "events leave the history",
             QosKey::KEEP_LAST_AGE => "last values are forgotten",
             QosKey::INACTIVITY_EXPIRY => "a proxy without a client is deleted",

@@ -17,10 +17,13 @@ Position = str | int | datetime | timedelta
 MILLISECOND = timedelta(milliseconds=1)
 # A node reads a bare number as milliseconds, where this package has seconds. Below these numbers,
 # that loses events, ids or attempts.
-BARE_TIME_MIN = {"ackwait": 1000.0} | dict.fromkeys(
-    ("timeout", "historyage", "retention", "keeplastage", "inactivityexpiry", "dedupwindow"),
-    math.inf,
-)
+BARE_TIME_MIN = {
+    **dict.fromkeys(("ackwait", "redeliverydelay", "redeliverydelaymax"), 1000.0),
+    **dict.fromkeys(
+        ("timeout", "historyage", "retention", "keeplastage", "inactivityexpiry", "dedupwindow"),
+        math.inf,
+    ),
+}
 
 
 class Changes(NamedTuple):
