@@ -54,6 +54,17 @@ async fn an_event_arrives_as_a_signed_cloud_event_in_either_mode() {
 }
 
 #[tokio::test]
+async fn a_repeated_creation_writes_nothing_in_place_of_the_secret() {
+    let (cluster, receiver) = (calling_cluster(1).await, Receiver::accepting().await);
+    create(&cluster, "hook", &receiver.url, &[]).await;
+    let output =
+        cluster.run(&["proxy", "create", "default", "hook", "--webhook", &receiver.url]).await;
+    let said = both(&output);
+    assert!(output.status.success() && output.stdout.is_empty(), "{said}");
+    assert!(said.contains("--new-secret"), "{said}");
+}
+
+#[tokio::test]
 async fn a_request_has_its_length_and_the_trace_context_of_its_supplier() {
     let (cluster, receiver) = (calling_cluster(1).await, Receiver::accepting().await);
     create(&cluster, "hook", &receiver.url, &["--webhook-mode", "binary"]).await;

@@ -61,6 +61,15 @@ pub async fn finish(
         () = interrupts.any() => Err(AdminError::Unknown { reason: "interrupted".into() }),
     };
     let (written, exit) = match outcome {
+        // Stdout may be the file for the secret, and a receiver would take the report for that.
+        Ok(done) if !done.has_secret && format == Format::Table => {
+            let advice = advice!(webhook_new_secret);
+            eprintln!(
+                "{}It keeps its secret, which no command shows; {advice} makes another",
+                done.text
+            );
+            return Ok(Exit::Ok);
+        }
         Ok(done) if !done.has_secret => return Ok(print(format, &done)),
         Ok(done) => (show(format, done, &secret), Exit::Ok),
         Err(error @ AdminError::Unknown { .. }) => {
