@@ -95,17 +95,19 @@ fn age_text(ms: u64) -> String {
 }
 
 fn history_warning(report: &RestoreReport) -> Option<(String, &'static str)> {
-    if report.keeps_history || report.age_limits.is_empty() {
+    let has_had_events = |name| report.next_sequences.get(name).is_some_and(|next| *next > 1);
+    let limits = report.age_limits.iter().filter(|limit| has_had_events(&limit.channel));
+    let limits = Vec::from_iter(
+        limits
+            .map(|limit| format!("{} ({}={})", limit.channel, limit.property, age_text(limit.ms))),
+    );
+    if report.keeps_history || limits.is_empty() {
         return None;
     }
-    let limits = report
-        .age_limits
-        .iter()
-        .map(|limit| format!("{} ({}={})", limit.channel, limit.property, age_text(limit.ms)));
     let message = format!(
         "within seconds of its start, the node deletes the history that is by then past its retention in these \
          channels: {}",
-        Vec::from_iter(limits).join(", ")
+        limits.join(", ")
     );
     Some((message, "to keep it, remove the new directory, and restore again with --keep-history"))
 }
@@ -168,11 +170,17 @@ fn text(report: &RestoreReport) -> String {
 
 #[cfg(test)]
 mod tests {
+    use aqueduct_pure::machine::AgeLimit;
+
     use super::*;
     use crate::server::offline::BackupHead;
     use crate::types::{ClusterId, NodeId, parse};
 
     fn text_of_restore(taken_at: u64) -> String {
+        text(&report(taken_at))
+    }
+
+    fn report(taken_at: u64) -> RestoreReport {
         let backup = BackupHead {
             cluster_id: ClusterId(1),
             node_id: NodeId(1),
@@ -189,7 +197,7 @@ mod tests {
             data_dir: "data".into(),
             channels: Vec::new(),
         };
-        text(&RestoreReport {
+        RestoreReport {
             restored,
             last_index: 9,
             data_until_ms: 0,
@@ -200,7 +208,18 @@ mod tests {
             as_copy: false,
             later_erasures: Default::default(),
             held: Default::default(),
-        })
+        }
+    }
+
+    #[test]
+    fn a_restore_warns_only_of_channels_that_have_had_events() {
+        let (mut report, channel) = (report(0), Name::default_channel());
+        let limit = AgeLimit { channel: channel.clone(), property: "retention".into(), ms: 1000 };
+        report.age_limits.push(limit);
+        for (next_seq, warns) in [(1, false), (2, true)] {
+            report.next_sequences.insert(channel.clone(), next_seq);
+            assert_eq!(history_warning(&report).is_some(), warns);
+        }
     }
 
     #[test]
