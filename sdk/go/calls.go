@@ -25,6 +25,7 @@ const (
 	answerBytesMax = 256 << 20
 	eventStream    = "text/event-stream"
 	wrongPort      = "check that this is a node's http port, and whether it needs http:// or https://"
+	noPort         = "the address has no port; a node's http port is 7403 by default"
 )
 
 var (
@@ -197,6 +198,8 @@ func (c *Client) openWith(ctx context.Context, n *node, r request, token string)
 		e.Hint = "give its authority's file as CAFile"
 	} else if wasSent.Load() || errors.As(err, new(tls.RecordHeaderError)) {
 		e.Hint = wrongPort
+	} else if req.URL.Port() == "" {
+		e.Hint = noPort
 	}
 	e.Message = fmt.Sprintf("%s: %v", n.url, e.cause)
 	e.isFinal = e.cause == ErrClosed

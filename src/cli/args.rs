@@ -68,7 +68,7 @@ pub enum Command {
     /// Publish events from an argument, a file or stdin
     #[command(after_help = "Examples:
   aqueduct pub orders 'first order'
-  aqueduct pub orders --file order.json")]
+  aqueduct pub orders --file order.json --header datacontenttype=application/json")]
     Pub(Publish),
     /// Subscribe to a channel and print events as they arrive
     #[command(after_help = "Examples:

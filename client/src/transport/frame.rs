@@ -48,7 +48,7 @@ pub enum FrameError {
     Oversized { bytes: usize, max: usize },
     /// The peer answered in HTTP.
     #[error(
-        "the answer is HTTP: this is a port for /livez and /metrics; use the node's other ports"
+        "the answer is HTTP, so this may be a node's http port; use its client port, by default 7400"
     )]
     Http,
     /// A frame's checksum does not match.

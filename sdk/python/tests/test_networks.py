@@ -14,7 +14,8 @@ from gateway import Gateway
 from aqueduct_client import AqueductError, AsyncClient, Client, Delivery, NewEvent, _status
 from aqueduct_client._nodes import Nodes
 from aqueduct_client._rules import QUEUE_PROXY
-from aqueduct_client._runtime import complete
+from aqueduct_client._runtime import Blocking, complete
+from aqueduct_client._session import Session
 
 
 def test_a_client_with_a_short_timeout_leaves_a_node_that_never_answers(
@@ -263,3 +264,12 @@ def test_credentials_cross_a_network_in_clear_only_after_http(
     url: str, token: str | None, scheme: str
 ) -> None:
     assert Client(url, token)._nodes.addresses[0].url.startswith(f"{scheme}://")
+
+
+@pytest.mark.parametrize(("url", "has_hint"), [("http://node1", True), ("http://node1:80", False)])
+def test_an_unreachable_address_without_a_port_is_told_the_default(
+    url: str, has_hint: bool
+) -> None:
+    session = Session(Client(url)._nodes, Blocking())
+    failure = session._unreachable(url, OSError("refused"), 1, was_sent=False)
+    assert ("7403" in failure.error.hint) == has_hint

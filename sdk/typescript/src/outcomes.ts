@@ -25,14 +25,17 @@ export interface Failure {
 export type Outcome<T> = { value: T } | Failure;
 
 const WRONG_PORT = "check that this is a node's http port, and whether it needs http:// or https://";
+const NO_PORT = "the address has no port; a node's http port is 7403 by default";
 const UNTRUSTED = /CERT|^UNABLE_TO_VERIFY/;
 const GARBLED = /^(HPE_|ERR_SSL_|EPROTO|ECONNRESET|TOO_LONG)/;
 
 /** The failure of a request that `node` has not answered. */
 export function ofBroken(node: string, { code, message, wasSent }: Broken): Failure {
+  const lacksPort = !wasSent && URL.canParse(node) && !new URL(node).port;
+  const hint = GARBLED.test(code) ? WRONG_PORT : lacksPort ? NO_PORT : "";
   const problem = UNTRUSTED.test(code)
     ? { code: "untrusted", message: `${node}: ${message}`, hint: "give its CA's file as `ca`" }
-    : { code: "unreachable", message: `${node}: ${message}`, hint: GARBLED.test(code) ? WRONG_PORT : "" };
+    : { code: "unreachable", message: `${node}: ${message}`, hint };
   return { problem, isFinal: false, mayHaveEffect: wasSent };
 }
 

@@ -31,6 +31,7 @@ PAUSE_MAX = 1.0
 WARNING_PAUSE = 60
 WARNINGS_KEPT = 100
 WRONG_PORT = "check that this is a node's http port, and whether it needs http:// or https://"
+NO_PORT = "the address has no port; a node's http port is 7403 by default"
 
 
 class Cause(enum.Enum):

@@ -8,13 +8,13 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any, TypeVar
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 from . import _json, _rules
 from ._connections import Exchange, Pool, Silence
 from ._errors import AqueductError, Closed
 from ._http import NotHttp, Response
-from ._nodes import ATTEMPT_TIMEOUT, WRONG_PORT, Cause, Failure, Nodes, Retries, failure_of
+from ._nodes import ATTEMPT_TIMEOUT, NO_PORT, WRONG_PORT, Cause, Failure, Nodes, Retries, failure_of
 from ._runtime import Runtime
 from ._token import NoToken
 
@@ -361,5 +361,7 @@ class Session:
             )
             self.nodes.warn({"message": f"{url}: {reason}", "hint": "trying again"})
         hint = WRONG_PORT if isinstance(cause, (NotHttp, ssl.SSLError)) else ""
+        if not (hint or was_sent or urlsplit(url).port):
+            hint = NO_PORT
         error = AqueductError("unreachable", f"{url}: {reason}", hint)
         return Failure(Cause.UNAVAILABLE, error, was_sent)
