@@ -99,7 +99,9 @@ func (w *worker) countFreezes() int {
 	now := time.Now()
 	// Round leaves only the wall clock, which alone goes on while a machine is suspended.
 	still := max(now.Sub(w.awakeAt), now.Round(0).Sub(w.awakeAt))
-	if still > max(time.Duration(w.lease.Load())/2, freezeMin) {
+	// A lease also ends early, when its job is cancelled or retried.
+	limit := min(time.Duration(w.lease.Load())/2, w.renewalInterval()+freezeMin)
+	if still > max(limit, freezeMin) {
 		w.freezes++
 	}
 	w.awakeAt = now

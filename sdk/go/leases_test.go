@@ -54,7 +54,7 @@ func storyAfterFreeze(t *testing.T, last string, pulls ...[]string) []string {
 				return
 			}
 			if pulled == 0 {
-				w.awakeAt = w.awakeAt.Round(0).Add(-time.Hour)
+				w.awakeAt = w.awakeAt.Round(0).Add(-1000 * time.Second)
 			}
 			for _, token := range pulls[pulled] {
 				deliveries = append(deliveries, object{"token": token, "event": object{"id": token}})

@@ -93,11 +93,11 @@ def serving(*pulls: list[str], lease_ms: int = 3_600_000) -> Iterator[Any]:
 
 @pytest.fixture(params=["time", "monotonic"])
 def freeze(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
-    """Puts one clock an hour forward. The wall clock alone stands for a suspended machine."""
+    """Puts one clock forward, by less than half a lease. The wall clock alone shows a suspension."""
     clocks = SimpleNamespace(**vars(time))
     monkeypatch.setattr(_leases, "time", clocks)
     real = getattr(time, request.param)
-    return lambda *_: setattr(clocks, request.param, lambda: real() + 3600)
+    return lambda *_: setattr(clocks, request.param, lambda: real() + 1000)
 
 
 @pytest.mark.parametrize("is_async", [False, True])

@@ -126,7 +126,9 @@ export class Leases {
     const stillMs = Math.max(time - this.#awakeAt, wallTime - this.#awakeAtWall);
     this.#awakeAt = time;
     this.#awakeAtWall = wallTime;
-    if (stillMs > Math.max(this.#leaseMs / 2, FREEZE_MS_MIN)) this.#freezes++;
+    // A lease also ends early, when its job is cancelled or retried.
+    const limitMs = Math.min(this.#leaseMs / 2, this.#periodMs + FREEZE_MS_MIN);
+    if (stillMs > Math.max(limitMs, FREEZE_MS_MIN)) this.#freezes++;
     return this.#freezes;
   }
 

@@ -16,7 +16,7 @@ function shift(context, ms) {
 }
 
 const FREEZES = {
-  "a frozen process": { leaseMs: 3_600_000, freeze: (context) => shift(context, 3_600_000) },
+  "a frozen process": { leaseMs: 3_600_000, freeze: (context) => shift(context, 1_000_000) },
   // Only the wall clock shows this one, and no test can set that.
   "a suspended machine": {
     leaseMs: 4_000,

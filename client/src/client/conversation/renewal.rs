@@ -9,6 +9,8 @@ use crate::types::{Seq, Timestamp};
 const RENEWALS_PER_LEASE: u32 = 3;
 /// The shortest pause between renewals, however short the lease.
 const INTERVAL_MIN: Duration = Duration::from_millis(5);
+/// A delivery of this age may have been cancelled or retried since, however long its lease is.
+const DOUBT_AFTER: Duration = Duration::from_secs(2);
 
 /// The renewal timer of one consumer.
 #[derive(Debug, Default)]
@@ -41,14 +43,15 @@ impl Renewals {
         self.shortest = Some(self.shortest.map_or(lease, |shortest| lease.min(shortest)));
     }
 
-    /// Whether the lease of a delivery that the cluster has `sent` may have run out, or soon will. `wall` is
+    /// Whether the lease of a delivery that the cluster has `sent` may have ended, or soon will. `wall` is
     /// this machine's time since 1970. The time of arrival would not do, because a delivery can wait in the
     /// socket of a frozen process.
     pub fn may_have_ended(&mut self, sent: Timestamp, wall: Duration) -> bool {
         let sent = Duration::from_micros(sent.0);
         self.lead = self.lead.max(sent.saturating_sub(wall));
         let age = (wall + self.lead).saturating_sub(sent);
-        self.interval.is_some_and(|interval| age >= interval * (RENEWALS_PER_LEASE - 1))
+        let nearly_over = self.interval.map(|interval| interval * (RENEWALS_PER_LEASE - 1));
+        nearly_over.is_some_and(|nearly_over| age >= nearly_over.min(DOUBT_AFTER))
     }
 
     /// When the next renewal is due, if deliveries have leases.
@@ -92,12 +95,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_is_in_doubt_after_two_thirds_of_it_even_if_this_clock_is_behind() {
-        for behind in [0, 500] {
+    fn a_lease_is_in_doubt_after_two_seconds_or_two_thirds_of_it_even_if_this_clock_is_behind() {
+        for (lease_ms, doubt_ms, behind_ms) in
+            [(30_000, 2000, 0), (30_000, 2000, 500_000), (900, 600, 0)]
+        {
             let mut renewals = Renewals::default();
-            renewals.set_lease(Duration::from_secs(30), Duration::ZERO);
-            let ended = [0, 19, 20].map(|age| {
-                let wall = Duration::from_secs(1000 + age - behind);
+            renewals.set_lease(Duration::from_millis(lease_ms), Duration::ZERO);
+            let ended = [0, doubt_ms - 1, doubt_ms].map(|age_ms| {
+                let wall = Duration::from_millis(1_000_000 + age_ms - behind_ms);
                 renewals.may_have_ended(Timestamp(1_000_000_000), wall)
             });
             assert_eq!(ended, [false, false, true]);

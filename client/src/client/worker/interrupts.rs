@@ -167,7 +167,7 @@ impl Settler {
         }
     }
 
-    /// For workers: says why a job must not start. It asks the cluster only if the lease may have run out, as
+    /// For workers: says why a job must not start. It asks the cluster only if the lease may have ended, as
     /// after a freeze of this process.
     #[doc(hidden)]
     pub async fn refused_start(&self, delivery: &Delivery) -> Option<Interruption> {

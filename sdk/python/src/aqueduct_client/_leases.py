@@ -130,7 +130,10 @@ class Leases:
             former = self._awake_at
             # Only the wall clock goes on while a machine is suspended.
             now = self._awake_at = (time.monotonic(), time.time())
-            if max(now[0] - former[0], now[1] - former[1]) > max(self.lease_ms / 2000, FREEZE_MIN):
+            lease = self.lease_ms / 1000
+            # A lease also ends early, when its job is cancelled or retried.
+            limit = min(lease / 2, self._renewal_interval(lease) + FREEZE_MIN)
+            if max(now[0] - former[0], now[1] - former[1]) > max(limit, FREEZE_MIN):
                 self._freezes += 1
             return self._freezes
 

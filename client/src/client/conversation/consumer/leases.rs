@@ -36,7 +36,7 @@ impl Consumer {
         }
     }
 
-    /// Whether the lease of a delivery may have run out, at this machine's time since 1970.
+    /// Whether the lease of a delivery may have ended, at this machine's time since 1970.
     pub(in crate::client) fn may_have_lost(&mut self, delivery: &Delivery, wall: Duration) -> bool {
         self.renewals.may_have_ended(delivery.now, wall)
     }
