@@ -37,6 +37,9 @@ impl Dispatcher {
                 queue.turns.remove(consumer);
                 queue.turns.insert(consumer);
             }
+            if let Some(entry) = queue.window.get_mut(seq) {
+                entry.attempts.was_taken_back |= entry.state.is_in_flight();
+            }
             if state != Some(State::Ready) {
                 queue.requeue(seq, None);
             }

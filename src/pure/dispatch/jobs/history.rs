@@ -83,6 +83,7 @@ impl AttemptNotes {
             if ending == Ending::Acked && entry.attempts.failed == 0 && job == entry.seq {
                 continue;
             }
+            let may_be_late = ending == Ending::Acked && entry.attempts.was_taken_back;
             let note = AttemptNote {
                 channel,
                 proxy,
@@ -92,7 +93,7 @@ impl AttemptNotes {
                 attempt: entry.attempts.failed.saturating_add(1),
                 started: since.min(now),
                 ended: now,
-                worker: workers.name(entry.worker),
+                worker: if may_be_late { Arc::default() } else { workers.name(entry.worker) },
                 ending,
             };
             if self.bytes + note.bytes() > limits::JOB_HISTORY_BUFFER_BYTES {

@@ -14,6 +14,8 @@ pub(crate) struct Attempts {
     pub is_counted_ahead: bool,
     /// The failed attempts that the log does not count. They are recorded if the event becomes a dead letter.
     pub unrecorded: u8,
+    /// An operator has taken the event from a worker, which can still acknowledge it.
+    pub was_taken_back: bool,
 }
 
 /// What the log has about an event that is about to be delivered.
@@ -41,6 +43,7 @@ impl Attempts {
             failed,
             is_counted_ahead: logged.counted > failed,
             unrecorded: missing(failed, logged.counted),
+            was_taken_back: false,
         }
     }
 
@@ -96,7 +99,7 @@ mod tests {
     use super::*;
 
     fn attempts((failed, is_counted_ahead, unrecorded): (u32, bool, u8)) -> Attempts {
-        Attempts { failed, is_counted_ahead, unrecorded }
+        Attempts { failed, is_counted_ahead, unrecorded, was_taken_back: false }
     }
 
     #[test]

@@ -141,6 +141,24 @@ fn a_success_in_a_transaction_ends_the_condition_failing_and_is_in_the_history()
 }
 
 #[test]
+fn a_success_names_no_worker_after_an_operator_has_retried_the_running_job() {
+    for (is_retried, expected) in [(false, "second"), (true, "")] {
+        let mut rig = Rig::with_history(1, 0);
+        rig.pull(1);
+        rig.nack(&[1], "first");
+        rig.dispatcher.set_worker(PULLER, "second");
+        rig.pull(1);
+        if is_retried {
+            rig.dispatcher.retry_job(&rig.facts, PROXY, 1, rig.now).unwrap();
+            assert_eq!(rig.pull(1), [1]);
+        }
+        rig.ack(1);
+        let success = rig.dispatcher.unstored_attempts(PROXY, 1).pop().unwrap();
+        assert_eq!((success.ending, &*success.worker), (Ending::Acked, expected));
+    }
+}
+
+#[test]
 fn a_history_has_the_first_hundred_attempts_and_the_last() {
     let mut rig = Rig::with_history(1, 150);
     while !rig.pull(1).is_empty() {
