@@ -56,7 +56,7 @@ fn cloud_event(id: u32, more: &str) -> String {
 async fn lines_are_bytes_up_to_the_event_limit() {
     let cluster = cluster(1, &[]).await;
     let input =
-        [&b"K\xf6ln\r\n\n"[..], &vec![b'x'; limits::EVENT_BYTES_MAX], b"\nlater\n"].concat();
+        [&b"K\xf6ln\r\n\n"[..], &vec![b'x'; limits::EVENT_BYTES_MAX + 1], b"\nlater\n"].concat();
     for command in ["pub", "serve"] {
         cluster.lines(&["channel", "create", command]).await;
         let output = fed(&cluster, &[command, command], &input).await;
@@ -227,7 +227,10 @@ async fn a_source_hears_of_the_events_before_one_that_is_too_large() {
     let client = Client::connect(Options::new(cluster.local.servers())).await.expect("connect");
     let supplier = client.pull_supplier(Name::default_channel(), PublishOptions::default()).await;
     let event = |size| Event::of_body(vec![0; size]).encode().expect("an event");
-    let mut source = Counted(Some([1, 1, limits::EVENT_BYTES_MAX].map(event).into()), 0);
+    let mut source = Counted(
+        Some([1, limits::EVENT_BYTES_MAX, limits::EVENT_BYTES_MAX + 1].map(event).into()),
+        0,
+    );
     let served = supplier.expect("a lane").serve(&mut source).await;
     assert!(matches!(served, Err(PublishError::Refused(why)) if why.code == Code::EventTooLarge));
     assert_eq!(source.1, 2);

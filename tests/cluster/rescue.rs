@@ -152,3 +152,14 @@ async fn a_rescue_replaces_older_last_values_and_names_the_newer_ones_that_it_le
     let output = live.run(&[&["pub", "orders", event], &flags[..]].concat()).await;
     assert!(output.status.success() && both(&output).contains("can replace newer"), "{output:?}");
 }
+
+#[tokio::test]
+async fn a_rescue_brings_an_event_with_the_largest_body() {
+    let [diverged, live] = clusters([1, 1]).await;
+    for cluster in [&diverged, &live] {
+        cluster.lines(&["channel", "create", "orders"]).await;
+    }
+    diverged.lines(&["pub", "orders", "--count", "1", "--size", "1MiB", "--key", "ada"]).await;
+    let (summary, _) = rescue(&diverged, &live, &runbook()[0]).await;
+    assert_eq!(summary["acked"], 1);
+}

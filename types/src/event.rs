@@ -357,6 +357,13 @@ impl EventBytes {
         fixed_len(&self.0)
     }
 
+    /// Whether a node with this `event_bytes_max` takes the event. Only its body counts, because bridges and
+    /// rescues add to the rest, and the largest events must still reach a cluster with the same limit.
+    #[doc(hidden)]
+    pub fn fits(&self, event_bytes_max: usize) -> bool {
+        self.body().len() <= event_bytes_max && self.len() <= limits::EVENT_BYTES_CEILING
+    }
+
     /// Whether an encoded event has a dedup key or a route, by which duplicates are detected.
     pub fn tells_repeats(event: &[u8]) -> bool {
         matches!(event, [PLAIN | TIMED, flags, ..] if *flags & (KEYED | ROUTED) != 0)

@@ -22,7 +22,7 @@
 pub const LEARNED_ADDRESSES_MAX: usize = 32;
 /// The longest name that a user may choose.
 pub const NAME_BYTES_MAX: usize = 128;
-/// The default limit on the size of an event, header and body.
+/// The default limit on the size of an event's body.
 pub const EVENT_BYTES_MAX: usize = 1 << 20;
 /// The highest event size limit that a node can be configured with.
 pub const EVENT_BYTES_CEILING: usize = 8 << 20;

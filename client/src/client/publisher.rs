@@ -14,8 +14,7 @@ use super::conversation::{Key, Lane, LaneIdentity};
 use super::shared::State;
 use super::{Ack, AckRange, ExpiredOnArrival, PublishError, PublishOptions};
 use crate::types::{Code, Event, EventBytes, LaneId, Name, Rejection, limits};
-use crate::wire::all::features::BRIDGED_BODY_LIMIT;
-use crate::wire::fits_as_bridged;
+use crate::wire::all::features::BODY_LIMIT;
 
 /// Publishes events on one lane, in the order in which they are queued. Created by
 /// [`Client::publisher`](super::Client::publisher).
@@ -331,8 +330,8 @@ impl Publisher {
     fn check_event(&self, state: &mut State, event: &EventBytes) -> Result<(), PublishError> {
         let welcome = state.conversation.welcome();
         let max = welcome.map_or(limits::EVENT_BYTES_CEILING, |w| w.event_bytes_max as usize);
-        let counts_all = welcome.is_some_and(|w| !BRIDGED_BODY_LIMIT.is_in(w.version));
-        if event.len() > max && (counts_all || !fits_as_bridged(event, max)) {
+        let counts_all = welcome.is_some_and(|w| !BODY_LIMIT.is_in(w.version));
+        if event.len() > max && (counts_all || !event.fits(max)) {
             let message = format!(
                 "event of {} bytes is larger than the {max} allowed by event_bytes_max",
                 event.len()

@@ -4,7 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::codec::WireError;
-use crate::types::{EventBytes, limits};
+use crate::types::{EventBytes, EventError, limits};
 
 const LEN_BYTES: usize = 4;
 
@@ -19,9 +19,8 @@ pub struct EventsBlock {
 }
 
 impl EventsBlock {
-    /// Validates an untrusted block. It must hold exactly `count` well-formed events of at most
-    /// `event_bytes_max` bytes each, and `count` must be 1 to [`limits::FRAME_EVENTS_MAX`]. Of an event with
-    /// a route, only the body counts.
+    /// Validates an untrusted block. It must hold exactly `count` well-formed events whose bodies have at most
+    /// `event_bytes_max` bytes each, and `count` must be 1 to [`limits::FRAME_EVENTS_MAX`].
     pub fn check(
         bytes: Bytes,
         count: u32,
@@ -119,19 +118,13 @@ fn event_at(
     if end > block.len() {
         return Err(cut);
     }
-    let check = |max| EventBytes::check(block.slice(start..end), max);
-    check(max).or_else(|error| {
-        let event = check(limits::EVENT_BYTES_CEILING).ok();
-        let fitting = event.filter(|event| fits_as_bridged(event, max));
-        fitting.ok_or(WireError::Event { position, error })
-    })
-}
-
-/// Whether an event came over a bridge, and its body is within `max`. A bridge adds the route, and the header
-/// of an SQS message did not count at its source. If they counted, the largest events could not reach a
-/// cluster with the same limit.
-pub(crate) fn fits_as_bridged(event: &EventBytes, max: usize) -> bool {
-    event.is_routed() && event.len() <= limits::EVENT_BYTES_CEILING && event.body().len() <= max
+    let refused = |error| WireError::Event { position, error };
+    let event =
+        EventBytes::check(block.slice(start..end), limits::EVENT_BYTES_CEILING).map_err(refused)?;
+    if !event.fits(max) {
+        return Err(refused(EventError::TooLarge { bytes: event.body().len(), max }));
+    }
+    Ok(event)
 }
 
 /// Collects events into a block.
@@ -201,7 +194,7 @@ impl EventsBlockBuilder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Event, EventError};
+    use crate::types::Event;
 
     fn event(bytes: usize) -> EventBytes {
         Event::of_body(vec![7; bytes - 12]).encode().unwrap()
@@ -247,7 +240,7 @@ mod tests {
         assert_eq!(check(good.slice(..good.len() - 32), 2), WireError::Block { position: 1 });
         assert!(matches!(check(good, u32::MAX), WireError::TooMany { .. }));
         assert_eq!(
-            check(block_of(&[20, 31]).into_bytes(), 2),
+            check(block_of(&[12 + 30, 12 + 31]).into_bytes(), 2),
             WireError::Event { position: 1, error: EventError::TooLarge { bytes: 31, max: 30 } }
         );
         assert_eq!(

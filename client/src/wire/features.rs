@@ -14,8 +14,8 @@ pub const STREAM_IDS: Feature = Feature::new(19);
 pub const FINISH_UPGRADE: Feature = Feature::new(19);
 /// The admin operation `redefine` may add bridges.
 pub const BRIDGES_IN_STEPS: Feature = Feature::new(19);
-/// Only the body of a bridged event counts towards `event_bytes_max`.
-pub const BRIDGED_BODY_LIMIT: Feature = Feature::new(19);
+/// Only the body of an event counts towards `event_bytes_max`.
+pub const BODY_LIMIT: Feature = Feature::new(19);
 /// The admin operation `node_log`.
 pub const NODE_LOG: Feature = Feature::new(19);
 /// Tokens and access keys that expire, and users without a token. An older node would ignore those arguments.

@@ -45,7 +45,6 @@ mod transact;
 
 pub(crate) use all::*;
 pub use all::{DeadLetter, Delivery, ExpiredOnArrival, LeaseTerms, Welcome};
-pub(crate) use block::fits_as_bridged;
 
 /// With the items that are not public. The other crates import it through `unstable`.
 pub(crate) mod all {

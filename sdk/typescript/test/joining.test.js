@@ -59,7 +59,11 @@ test("short calls use 64 connections however many channels there are, and a work
 
 test("a refused or oversized event neither fails nor repeats its neighbours", async () => {
   const { client, channel } = await setUp();
-  const faults = { 7: [1, { priority: "high" }], 20: [1, { subject: "x".repeat(70_000) }], 33: ["x".repeat(1 << 20)] };
+  const faults = {
+    7: [1, { priority: "high" }],
+    20: [1, { subject: "x".repeat(70_000) }],
+    33: ["x".repeat(2 ** 20 + 1)],
+  };
   const results = await Promise.allSettled(numbers(50).map((n) => client.publish(channel, ...(faults[n] ?? [n]))));
   const refused = results.flatMap(({ reason }, n) => (reason ? [[n, reason.name, reason.status]] : []));
   assert.deepEqual(refused, [

@@ -274,7 +274,7 @@ impl Services {
         }
     }
 
-    /// The largest event that a connection may publish. SQS limits a message without its event header.
+    /// The largest event that a connection may publish. SQS needs room for its header, which protocol 18 counts.
     fn event_bytes_max<S>(&self, connection: &Connection<S>) -> usize {
         let adapter =
             connection.hello.origin.as_ref().map_or(connection.adapter, |origin| &origin.adapter);

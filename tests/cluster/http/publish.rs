@@ -140,7 +140,7 @@ async fn bad_requests_name_their_cause_and_publish_nothing() {
     let http = node(&cluster, 1);
     let list = |events: &[Value]| json!(events).to_string();
     let (structured, batched) = ([("content-type", STRUCTURED)], [("content-type", BATCH)]);
-    let large = and(event(2), json!({"data": "x".repeat(1 << 20)}));
+    let large = and(event(2), json!({"data": "x".repeat((1 << 20) + 1)}));
     let wide = and(event(2), json!({"note": "x".repeat(64 << 10)}));
     let long_type = format!("?type={}", "t".repeat(300));
     let cases: [(&[_], _, String, _, _); _] = [
@@ -167,7 +167,8 @@ async fn bad_requests_name_their_cause_and_publish_nothing() {
         (&[], long_type.as_str(), "x".into(), 400, "too long"),
         (&[("idempotency-key", "")], "", "x".into(), 400, "is empty"),
         (&[("idempotency-key", "a"), ("idempotency-key", "b")], "", "x".into(), 400, "twice"),
-        (&[], "", "x".repeat(1 << 20), 413, "event_bytes_max is 1048576"),
+        (&[], "", "x".repeat((1 << 20) + 1), 413, "1048576"),
+        (&structured, "", large.to_string(), 413, "event_bytes_max is 1048576"),
         (&structured, "", String::new(), 400, "not a CloudEvent"),
         (&structured, "", list(&[event(1)]), 400, "not a CloudEvent"),
         (&structured, "", wide.to_string(), 413, "attributes"),

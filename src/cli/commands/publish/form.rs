@@ -101,14 +101,14 @@ impl EventFormat {
         Ok((event.encode().map_err(|why| why.to_string())?, mark))
     }
 
-    /// Encodes a record as an event of at most `max` bytes.
+    /// Encodes a record as an event whose body has at most `max` bytes.
     pub fn item(
         &self,
         Record { position, bytes, .. }: Record,
         max: usize,
     ) -> Result<Item, Failure> {
         let (event, mark) = self.marked_event(bytes).map_err(|why| position.invalid(why))?;
-        if event.len() > max {
+        if !event.fits(max) {
             return Err(too_large(position, max));
         }
         Ok(Item { position, event, mark })

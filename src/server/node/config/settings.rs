@@ -85,7 +85,7 @@ pub struct Settings {
     pub free_space_floor: ByteSize,
     /// Size of a reserve file that is deleted when the disk is full; 0 for none.
     pub ballast: ByteSize,
-    /// Largest event, header and body.
+    /// Largest body of an event.
     pub event_bytes_max: ByteSize,
 
     /// When to poll instead of sleeping between the entries of a busy log. The default is never.

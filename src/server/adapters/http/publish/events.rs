@@ -111,7 +111,7 @@ fn batch_event(
 
 pub fn encode(event: &Event, bytes_max: usize) -> Result<EventBytes, ApiError> {
     let message = match event.encode() {
-        Ok(event) if event.len() <= bytes_max => return Ok(event),
+        Ok(event) if event.fits(bytes_max) => return Ok(event),
         Ok(event) => {
             let bytes = event.len();
             format!(
