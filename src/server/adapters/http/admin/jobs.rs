@@ -16,9 +16,11 @@ use crate::adapters::http::pull::in_range;
 use crate::adapters::http::wait::{self, Wait};
 use crate::adapters::http::warning::Warned;
 use crate::adapters::http::{Api, ApiError, Caller};
+use crate::client::AdminClient;
 use crate::core::machine::SubjectKey;
 use crate::core::waits::Awaited;
 use crate::support::reports::{JobStatusReport, job_status_report};
+use crate::transport::Network;
 use crate::types::{JobPage, JobQuery, JobState, Name, Seq, limits};
 use crate::wire::admin::{Answer, JobPhase, JobRef, JobStatus, JobsCancelled, JobsChanged};
 
@@ -105,12 +107,17 @@ async fn get_job_status(
         let answer = tokio::select! { biased;
             answer = await_job(&caller, (&channel, &proxy), job.clone(), results, wait) => answer?,
             () = await_result(&caller, results.zip(after), &job.id) => {
-                caller.admin().job_status(&channel, &proxy, &job, results, Duration::ZERO).await?
+                admin_for_ids(&caller).job_status(&channel, &proxy, &job, results, Duration::ZERO).await?
             }
         };
         ok(&warned(job_status_report(&answer, &proxy), warnings))
     })
     .await
+}
+
+/// It passes the refusal of an index on at once, because clients leave a node that stays silent.
+fn admin_for_ids(caller: &Caller) -> AdminClient<Network> {
+    caller.admin().without_wait_for_index()
 }
 
 /// Completes when a channel of results has an event for the job above a sequence. Without those, it never does.
@@ -143,7 +150,8 @@ async fn await_job(
         let next_event = waits.next_event(channel, proxy);
         let pending = {
             let there = wait.at_leader();
-            let answer = caller.admin().job_status(channel, proxy, &job, results, there).await?;
+            let answer =
+                admin_for_ids(caller).job_status(channel, proxy, &job, results, there).await?;
             // Nothing may ever wake this wait, so the client decides whether to go on.
             if answer.value.phase == JobPhase::Unknown {
                 wait.shorten();
@@ -271,7 +279,7 @@ async fn cancel_jobs(
     Path((channel, proxy)): Path<(Name, Name)>,
     Json(body): Json<CancelJobsRequest>,
 ) -> Reply {
-    let admin = caller.admin();
+    let admin = admin_for_ids(&caller);
     match (body.seqs, body.id, body.seq, body.from) {
         (Some(seqs), None, None, None) => ok(&admin.cancel_jobs(&channel, &proxy, seqs).await?),
         (None, Some(id), None, from) => {
