@@ -137,6 +137,11 @@ async fn a_history_outlasts(others: u64, settings: &[&str]) {
     assert_eq!(jobs.status("other-0").await.phase, JobPhase::Waiting);
     let reason = jobs.queue.status("never").await.unwrap().reason.unwrap();
     assert!(reason.contains("no job with this id was enqueued"), "{reason}");
+    // The index answers, so no search is left to continue.
+    let admin = AdminClient::new(AdminOptions::new(cluster.local.servers()));
+    let (channel, proxy) = (name("q"), name("workers"));
+    let cancelled = admin.cancel_job_by_id(&channel, &proxy, "never".into(), None).await;
+    assert_eq!(cancelled.unwrap().value.next, None);
     cluster.audit().await;
 }
 

@@ -196,10 +196,11 @@ impl AdminContext {
     ) -> Result<JobsCancelled, Rejection> {
         let filter = id_filter(id);
         self.linearize().await?;
-        let (proxy, backlog) = self.read_proxy(channel, name, |_, found, proxy| {
-            Ok((check_has_jobs(found, proxy)?, found.pending().events))
+        let (proxy, has_index) = self.read_proxy(channel, name, |_, found, proxy| {
+            let is_small = found.pending().events <= ENTRIES_MAX as u64 / 2;
+            Ok((check_has_jobs(found, proxy)?, is_small || found.has_job_history()))
         })?;
-        if from.is_none() && !id.is_empty() && backlog <= ENTRIES_MAX as u64 / 2 {
+        if from.is_none() && !id.is_empty() && has_index {
             let found =
                 self.find_job(Place { channel, proxy: name, results: None }, &id.into()).await?;
             found.unreadable.filter(|_| found.pending.is_empty()).map_or(Ok(()), Err)?;
