@@ -346,6 +346,9 @@ def test_a_pattern_gives_a_worker_its_right_on_the_results(
     with cluster.user(consume=[name], publish=["q*.results"]) as user:
         user.queue(name, keep_results="1d").work(lambda _: 3, until_empty=True)
     assert queue.result(job) == 3
+    with cluster.user(consume=[f"{name}.results"]) as user:
+        reader = user.queue(name, keep_results="1d")
+        assert (reader.result(job), reader.progress(job)) == (3, None)
 
 
 def test_a_worker_starts_although_a_gateway_hides_its_rights(cluster: Cluster, name: str) -> None:

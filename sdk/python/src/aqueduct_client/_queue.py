@@ -85,11 +85,11 @@ class _Calls:
     ) -> Any:
         end = time.monotonic() + (0 if wait is None else seconds(wait))
         read = partial(self._queued(session, job).result, self._results(), end)
-        return await self._setup.use(session, read)
+        return await self._setup.read_results(session, read)
 
     async def _progress(self, session: Session, job: Accepted | str) -> Any:
         read = partial(self._queued(session, job).progress, self._results())
-        return await self._setup.use(session, read)
+        return await self._setup.read_results(session, read)
 
     async def _cancel(self, session: Session, job: Accepted | str) -> Was:
         return await self._setup.use(session, self._queued(session, job).cancel)

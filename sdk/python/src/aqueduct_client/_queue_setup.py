@@ -54,6 +54,12 @@ class QueueSetup:
         await self.ensure_results(session)
         return await call()
 
+    async def read_results(self, session: Session, call: Callable[[], Awaitable[T]]) -> T:
+        """Makes a call for which a right on the channel of results is enough."""
+        if not self.presence.is_seen and await _refusal(self.ensure(session)):
+            return await call()
+        return await self.use(session, call)
+
     async def add(self, session: Session, publish: Callable[[], Awaitable[T]]) -> T:
         """Makes a call that adds jobs."""
         await self.presence.look_if_due(session)
