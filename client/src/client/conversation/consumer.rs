@@ -1,9 +1,11 @@
 //! The state of one consumer: its attachment, its credit, and its buffered deliveries.
 
+mod credit;
 mod leases;
 mod leaving;
 mod moves;
 mod plain;
+mod pulls;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -20,8 +22,8 @@ use crate::types::{
     SeqRanges, Start, Subscription, Timestamp, limits,
 };
 use crate::wire::{
-    AttachTarget, Attached, Backlog, Credit, Delivery, FlowMode, LeaseRule, LeaseTerms, Pull,
-    SettleConfirmed, Suspect,
+    AttachTarget, Attached, Backlog, Delivery, FlowMode, LeaseRule, LeaseTerms, SettleConfirmed,
+    Suspect,
 };
 
 /// How a consumer gets its events.
@@ -549,25 +551,6 @@ impl Consumer {
         }
     }
 
-    fn return_credit(&mut self, delivery: &Delivery) {
-        self.taken_events += 1;
-        self.return_bytes(delivery.event.len() as u64);
-    }
-
-    fn return_bytes(&mut self, bytes: u64) {
-        let kept = bytes.min(self.excess_bytes);
-        self.excess_bytes -= kept;
-        self.taken_bytes += bytes - kept;
-    }
-
-    /// Changes the credit in bytes. Credit that was granted is not returned until it is used.
-    pub(in crate::client) fn set_credit_bytes(&mut self, bytes: u64) {
-        let bytes = bytes.clamp(1, limits::CREDIT_BYTES_MAX);
-        let before = std::mem::replace(&mut self.options.credit_bytes, bytes);
-        self.excess_bytes += before.saturating_sub(bytes);
-        self.return_bytes(bytes.saturating_sub(before));
-    }
-
     /// Records events that this plain subscriber missed. Returns those that it did not receive on
     /// an earlier connection.
     pub fn gap(&mut self, missed: SeqRange) -> SeqRanges {
@@ -604,29 +587,6 @@ impl Consumer {
         taken
     }
 
-    /// Shrinks the credit, as far as it has not been granted, to the `wanted` events that the
-    /// application will still take.
-    pub(in crate::client) fn stop_after(&mut self, wanted: u64) {
-        let wanted_now = u32::try_from(wanted).unwrap_or(u32::MAX);
-        let excess = self.options.credit_events.saturating_sub(wanted_now).min(self.taken_events);
-        self.options.credit_events -= excess;
-        self.taken_events -= excess;
-        self.wanted = Some(wanted);
-    }
-
-    /// From now on, returns the credit of taken events only at [`Self::release_credit`].
-    pub(in crate::client) fn withhold_credit(&mut self) {
-        self.withheld.get_or_insert(0);
-    }
-
-    /// Returns the withheld credit, and whether there was any.
-    pub(in crate::client) fn release_credit(&mut self) -> bool {
-        let released = self.withheld.as_mut().map_or(0, std::mem::take);
-        self.taken_events += released;
-        self.wanted.into_iter().for_each(|wanted| self.stop_after(wanted));
-        released > 0
-    }
-
     /// Whether there is anything to take.
     pub fn has_received(&self) -> bool {
         !self.received.is_empty()
@@ -635,68 +595,6 @@ impl Consumer {
     /// Whether taking events has given the driver something to send.
     pub fn has_word(&mut self) -> bool {
         std::mem::take(&mut self.became_active) || self.is_credit_due()
-    }
-
-    /// Credit is returned once half the window is used, or too little is left for the largest
-    /// event. The latter would always hold for a plain subscriber with a small window, of which a
-    /// client may have hundreds. The server overdraws the window instead.
-    fn is_credit_due(&self) -> bool {
-        let SubscribeOptions { credit_events, credit_bytes, .. } = self.options;
-        let is_small = self.options.name.is_none() && credit_bytes <= self.event_bytes_max;
-        self.taken_events >= credit_events.div_ceil(2)
-            || self.taken_bytes >= credit_bytes.div_ceil(2)
-            || (!is_small && self.taken_bytes.saturating_add(self.event_bytes_max) >= credit_bytes)
-    }
-
-    /// The credit to return now, if enough has accumulated.
-    pub fn credit(&mut self, consumer: u32, event_bytes_max: u64) -> Option<Credit> {
-        self.event_bytes_max = event_bytes_max;
-        let nothing = self.taken_events == 0 && self.taken_bytes == 0;
-        let pushed = self.attach_state == AttachState::Attached && self.mode == Mode::Push;
-        if nothing || !pushed || self.is_draining || !self.is_credit_due() {
-            return None;
-        }
-        // A full window overdrawn by its last event is more than one message may grant.
-        let events = self.taken_events.min(limits::CREDIT_EVENTS_MAX);
-        let bytes = self.taken_bytes.min(limits::CREDIT_BYTES_MAX);
-        (self.taken_events, self.taken_bytes) =
-            (self.taken_events - events, self.taken_bytes - bytes);
-        Some(Credit { consumer, events, bytes })
-    }
-
-    /// Starts a fetch of up to `events_max` events, which waits for the first until `until`.
-    pub fn fetch(&mut self, events_max: u32, bytes_max: u64, until: Duration) {
-        let before = self.fetch.take();
-        let fetch = Fetch::new(events_max, bytes_max, until, self.options.deadline);
-        self.fetch = Some(fetch.after(before));
-    }
-
-    /// Restarts the wait for the answer to its pull, or to the first attach request, which is due at
-    /// `opened_by`.
-    pub(super) fn postpone(&mut self, opened_by: Option<&mut Duration>, now: Duration) {
-        let at = now.saturating_add(self.options.deadline);
-        if let Some(fetch) = &mut self.fetch {
-            fetch.postpone(at);
-        }
-        if let Some(opened_by) = opened_by
-            && self.attach_state == AttachState::Asked
-            && self.refusal.is_none()
-        {
-            *opened_by = at;
-        }
-    }
-
-    /// The result of the fetch, once it has completed or timed out.
-    pub fn fetched(&mut self) -> Option<Result<(), Rejection>> {
-        let fetch = self.fetch.filter(Fetch::is_over)?;
-        if !fetch.is_left() {
-            self.fetch = None;
-        }
-        if !fetch.is_late() {
-            return Some(Ok(()));
-        }
-        let message = "no leader answered the request for events in time";
-        Some(Err(Rejection::new(Code::NoLeader, message).hint("check the cluster's status")))
     }
 
     /// Times out an unanswered fetch, and the last verdicts. Returns whether the handle must be woken.
@@ -708,41 +606,6 @@ impl Consumer {
     /// The time at which either times out.
     pub fn patience_ends(&self) -> Option<Duration> {
         self.fetch.as_ref().and_then(Fetch::give_up_at).into_iter().chain(self.settle_by).min()
-    }
-
-    /// Whether a fetch is going on.
-    pub fn is_fetching(&self) -> bool {
-        self.fetch.is_some()
-    }
-
-    /// The pull to send now.
-    pub fn pull(&mut self, request: u32, consumer: u32, now: Duration) -> Option<Pull> {
-        let fetch = self.fetch.as_mut().filter(|_| self.attach_state == AttachState::Attached)?;
-        fetch.ask(request, consumer, now)
-    }
-
-    /// Handles `PullDone`.
-    pub fn pull_done(&mut self, now: Duration) {
-        if let Some(fetch) = &mut self.fetch {
-            fetch.answered(now);
-        }
-    }
-
-    /// Handles a refused pull. Retries after `pause` if the rejection is retryable.
-    pub fn pull_refused(
-        &mut self,
-        rejection: Rejection,
-        now: Duration,
-        pause: impl FnOnce(u32) -> Duration,
-    ) {
-        if !rejection.code.retryable() {
-            return self.fail(rejection);
-        }
-        let again_at = now + pause(self.attempts);
-        self.attempts = self.attempts.saturating_add(1);
-        if let Some(fetch) = &mut self.fetch {
-            fetch.refused(again_at);
-        }
     }
 
     /// Whether the server owes an answer.
