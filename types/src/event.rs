@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::event_type::TypeRef;
-use super::{DedupKey, LaneId, OrderKey, Route, Timestamp, limits};
+use super::{Code, DedupKey, LaneId, OrderKey, Rejection, Route, Timestamp, limits};
 
 const PLAIN: u8 = 1;
 const TIMED: u8 = 2;
@@ -364,6 +364,31 @@ impl EventBytes {
         self.body().len() <= event_bytes_max && self.len() <= limits::EVENT_BYTES_CEILING
     }
 
+    /// Refuses an event that does not [fit](Self::fits), and names the limit that it exceeds.
+    #[doc(hidden)]
+    pub fn check_size(&self, event_bytes_max: usize) -> Result<(), Rejection> {
+        if self.fits(event_bytes_max) {
+            return Ok(());
+        }
+        let (body, whole, ceiling) = (self.body().len(), self.len(), limits::EVENT_BYTES_CEILING);
+        let (message, hint) = if body > event_bytes_max {
+            (
+                format!(
+                    "the event's body has {body} bytes, and event_bytes_max is {event_bytes_max}"
+                ),
+                "publish a reference to the data, or raise the nodes' event_bytes_max",
+            )
+        } else {
+            (
+                format!(
+                    "the event has {whole} bytes with its attributes, and the limit is {ceiling}"
+                ),
+                "publish a reference to the data",
+            )
+        };
+        Err(Rejection::new(Code::EventTooLarge, message).hint(hint))
+    }
+
     /// Whether an encoded event has a dedup key or a route, by which duplicates are detected.
     pub fn tells_repeats(event: &[u8]) -> bool {
         matches!(event, [PLAIN | TIMED, flags, ..] if *flags & (KEYED | ROUTED) != 0)
@@ -684,5 +709,21 @@ mod tests {
         garbled[12] = 0xff;
         let parsed = EventBytes::check(Bytes::from(garbled), 1 << 20).unwrap();
         assert!(matches!(parsed.header(), Err(EventError::Header(_))));
+    }
+
+    #[test]
+    fn a_refusal_for_size_names_the_bytes_that_count() {
+        let ceiling = limits::EVENT_BYTES_CEILING;
+        let check = |bytes, max| {
+            let event = Event::of_body(vec![0; bytes]).with_subject("subject").encode().unwrap();
+            event.check_size(max).map_err(|refusal| refusal.message)
+        };
+        assert_eq!(check(64, 64), Ok(()));
+        assert_eq!(
+            check(65, 64).unwrap_err(),
+            "the event's body has 65 bytes, and event_bytes_max is 64"
+        );
+        let refusal = check(ceiling, ceiling).unwrap_err();
+        assert!(refusal.ends_with(&format!("attributes, and the limit is {ceiling}")), "{refusal}");
     }
 }

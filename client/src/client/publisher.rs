@@ -331,7 +331,8 @@ impl Publisher {
         let welcome = state.conversation.welcome();
         let max = welcome.map_or(limits::EVENT_BYTES_CEILING, |w| w.event_bytes_max as usize);
         let counts_all = welcome.is_some_and(|w| !BODY_LIMIT.is_in(w.version));
-        if event.len() > max && (counts_all || !event.fits(max)) {
+        event.check_size(max).map_err(PublishError::Refused)?;
+        if counts_all && event.len() > max {
             let message = format!(
                 "event of {} bytes is larger than the {max} allowed by event_bytes_max",
                 event.len()

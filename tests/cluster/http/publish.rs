@@ -167,7 +167,7 @@ async fn bad_requests_name_their_cause_and_publish_nothing() {
         (&[], long_type.as_str(), "x".into(), 400, "too long"),
         (&[("idempotency-key", "")], "", "x".into(), 400, "is empty"),
         (&[("idempotency-key", "a"), ("idempotency-key", "b")], "", "x".into(), 400, "twice"),
-        (&[], "", "x".repeat((1 << 20) + 1), 413, "1048576"),
+        (&[], "", "x".repeat((1 << 20) + 1), 413, "body is larger than the limit of 1048576 bytes"),
         (&structured, "", large.to_string(), 413, "event_bytes_max is 1048576"),
         (&structured, "", String::new(), 400, "not a CloudEvent"),
         (&structured, "", list(&[event(1)]), 400, "not a CloudEvent"),

@@ -14,7 +14,7 @@ use crate::core::cron::{self, Clashes, Destination, Times};
 use crate::core::delivery::Blocked;
 use crate::core::machine::{Command, Overdue, Schedule, unknown_schedule};
 use crate::core::system::{Announcer, Kind};
-use crate::types::{ChannelId, CloudDefaults, Code, Name, Rejection, Right, Seq, Timestamp};
+use crate::types::{ChannelId, CloudDefaults, Name, Rejection, Right, Seq, Timestamp};
 use crate::wire::admin::{ScheduleList, ScheduleReport, ScheduleSpec};
 
 /// How long a change waits for the firing of a time that has come, and how often it looks.
@@ -66,8 +66,7 @@ impl AdminContext {
         let name = name.clone();
         let bytes_max = self.deployment().event_bytes_max.unwrap_or(usize::MAX);
         let command = off_runtime(move || {
-            let event = target.admit(&cron::event(&name, &definition, now, "")?)?;
-            check_size(event.len(), bytes_max)?;
+            target.admit(&cron::event(&name, &definition, now, "")?)?.check_size(bytes_max)?;
             cron::set_command(target.channel, name, &spec, now, overdue)
         });
         command.await?.map(Some)
@@ -254,14 +253,4 @@ impl AdminContext {
             Ok((id, machine.schedule(id, name).ok_or_else(|| unknown_schedule(name))?.clone()))
         })
     }
-}
-
-fn check_size(bytes: usize, max: usize) -> Result<(), Rejection> {
-    if bytes <= max {
-        return Ok(());
-    }
-    let message =
-        format!("the event has {bytes} bytes with its id and time, and event_bytes_max is {max}");
-    Err(Rejection::new(Code::EventTooLarge, message)
-        .hint("shorten the event, or raise the setting"))
 }

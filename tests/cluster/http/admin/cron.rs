@@ -69,9 +69,11 @@ async fn schedules_are_set_read_paused_and_removed() {
     let shown = both(&cluster.run(&quartz).await);
     assert!(shown.contains("MON in Quartz") && shown.contains("deadline of 1m 30s"), "{shown}");
 
-    let large = "x".repeat(4090);
+    let large = "x".repeat(4097);
     let refusal = both(&cluster.run(&["cron", "set", "default", "c", "@daily", &large]).await);
-    assert!(refusal.contains("event_bytes_max is 4096"), "{refusal}");
+    assert!(refusal.contains("has 4097 bytes, and event_bytes_max is 4096"), "{refusal}");
+    cluster.lines(&["cron", "set", "default", "c", "@daily", &large[1..]]).await;
+    run(&http, r#"POST /channels/default/schedules/c/run -> 200 {"runs":1}"#).await;
     let refusal =
         both(&cluster.run(&["qos", "set", "default", "event_reliability=best_effort"]).await);
     assert!(refusal.contains("is in use"), "{refusal}");

@@ -110,19 +110,15 @@ fn batch_event(
 }
 
 pub fn encode(event: &Event, bytes_max: usize) -> Result<EventBytes, ApiError> {
-    let message = match event.encode() {
-        Ok(event) if event.fits(bytes_max) => return Ok(event),
-        Ok(event) => {
-            let bytes = event.len();
-            format!(
-                "the event has {bytes} bytes with its attributes, and event_bytes_max is {bytes_max}"
-            )
-        }
-        Err(EventError::HeaderLength(bytes)) => {
+    let event = event.encode().map_err(|error| match error {
+        EventError::HeaderLength(bytes) => {
             let max = limits::EVENT_HEADER_BYTES_MAX;
-            format!("the event's attributes have {bytes} bytes, and the limit is {max}")
+            let message =
+                format!("the event's attributes have {bytes} bytes, and the limit is {max}");
+            Rejection::new(Code::EventTooLarge, message).into()
         }
-        Err(error) => return Err(ApiError::malformed(error.to_string())),
-    };
-    Err(Rejection::new(Code::EventTooLarge, message).into())
+        error => ApiError::malformed(error.to_string()),
+    })?;
+    event.check_size(bytes_max)?;
+    Ok(event)
 }

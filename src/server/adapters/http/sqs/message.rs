@@ -72,7 +72,7 @@ impl Outgoing {
         (self.message_body.as_ref().map_or(0, String::len) + attributes) as u64
     }
 
-    /// Refuses a body beyond the nodes' limit. The connection's limit is higher, to leave room for the header.
+    /// Refuses a body beyond the nodes' limit. The connection's limit is higher, because protocol 18 counts the header.
     pub fn check_body(&self, event_bytes_max: usize) -> Result<()> {
         let bytes = self.message_body.as_ref().map_or(0, String::len);
         if bytes > event_bytes_max {
