@@ -9,7 +9,7 @@ use crate::dispatch::{
 };
 use crate::machine::tests::filters::{PROXY, World, define_bridge};
 use crate::machine::tests::subjects::{
-    CHANNEL, KEEP_LATEST, cancel_pending, event, publish, world_with,
+    CHANNEL, KEEP_LATEST, cancel_pending, configure, event, publish, world_with,
 };
 use crate::machine::{Command, Machine, ReplayTo, Settle, SettlePart};
 use crate::machine_pair::MachinePair;
@@ -214,6 +214,33 @@ fn the_next_leader_lists_and_retries_a_snoozed_job_before_any_pull() {
     let view = MachinePair::new(&leader.world.machine, None);
     leader.dispatcher.retry_job(&view, PROXY, 1, leader.now).unwrap();
     assert_eq!(leader.pull(1), [1]);
+}
+
+#[test]
+fn the_next_leader_names_no_worker_for_the_success_of_a_job_that_was_retried_while_it_ran() {
+    for (is_retried, is_running) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut leader = Leader::new(1, 0, false);
+        leader.world.apply(Command::BeginProtocol19).unwrap();
+        configure(&mut leader.world, &[(QosKey::JOB_HISTORY, 1)]);
+        leader.pull(1);
+        leader.fail(&[1], 0);
+        if is_retried {
+            assert_eq!(leader.pull(1), [1]);
+            let view = MachinePair::new(&leader.world.machine, None);
+            leader.dispatcher.retry_job(&view, PROXY, 1, leader.now).unwrap();
+        }
+        if is_running {
+            assert_eq!(leader.pull(1), [1]);
+        }
+        leader.after(RECORDED_MS);
+        leader.begin(Dispatcher::new);
+        if !is_running {
+            assert_eq!(leader.pull(1), [1]);
+        }
+        leader.ack(&[1]);
+        let success = leader.dispatcher.unstored_attempts(PROXY, 1).pop().unwrap();
+        assert_eq!(success.worker.is_empty(), is_retried, "{is_running}: {success:?}");
+    }
 }
 
 #[test]

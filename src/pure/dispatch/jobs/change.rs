@@ -38,7 +38,7 @@ impl Dispatcher {
                 queue.turns.insert(consumer);
             }
             if let Some(entry) = queue.window.get_mut(seq) {
-                entry.attempts.was_taken_back |= entry.state.is_in_flight();
+                entry.attempts.may_be_acked_late |= entry.state.is_in_flight();
             }
             if state != Some(State::Ready) {
                 queue.requeue(seq, None);

@@ -83,7 +83,7 @@ impl AttemptNotes {
             if ending == Ending::Acked && entry.attempts.failed == 0 && job == entry.seq {
                 continue;
             }
-            let may_be_late = ending == Ending::Acked && entry.attempts.was_taken_back;
+            let may_be_late = ending == Ending::Acked && entry.attempts.may_be_acked_late;
             let note = AttemptNote {
                 channel,
                 proxy,

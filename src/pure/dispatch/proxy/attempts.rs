@@ -14,8 +14,9 @@ pub(crate) struct Attempts {
     pub is_counted_ahead: bool,
     /// The failed attempts that the log does not count. They are recorded if the event becomes a dead letter.
     pub unrecorded: u8,
-    /// An operator has taken the event from a worker, which can still acknowledge it.
-    pub was_taken_back: bool,
+    /// An earlier delivery ended without a failure, and its worker can still acknowledge the event. That is so
+    /// after `jobs retry`. The log does not say why a delivery ended, so a new leader assumes it of each such one.
+    pub may_be_acked_late: bool,
 }
 
 /// What the log has about an event that is about to be delivered.
@@ -43,7 +44,7 @@ impl Attempts {
             failed,
             is_counted_ahead: logged.counted > failed,
             unrecorded: missing(failed, logged.counted),
-            was_taken_back: false,
+            may_be_acked_late: earlier > failed,
         }
     }
 
@@ -99,7 +100,7 @@ mod tests {
     use super::*;
 
     fn attempts((failed, is_counted_ahead, unrecorded): (u32, bool, u8)) -> Attempts {
-        Attempts { failed, is_counted_ahead, unrecorded, was_taken_back: false }
+        Attempts { failed, is_counted_ahead, unrecorded, may_be_acked_late: false }
     }
 
     #[test]
@@ -131,7 +132,8 @@ mod tests {
             let mut known = Attempts::default();
             known.merge(logged, max);
             assert_eq!(known, attempts(waiting), "{logged:?}");
-            assert_eq!(Attempts::inherited(logged, 2), attempts(running), "{logged:?}");
+            let running = Attempts { may_be_acked_late: running.0 < 2, ..attempts(running) };
+            assert_eq!(Attempts::inherited(logged, 2), running, "{logged:?}");
         }
     }
 }

@@ -418,6 +418,7 @@ impl Queue {
         let record = records.and_then(|records| records.get(seq));
         if let Some(record) = record {
             (next.earlier, next.has_record) = (Some(record.lease), true);
+            next.attempts.may_be_acked_late = record.lease.delivery > record.failed;
         }
         let max = self.definition.service.max_deliveries;
         let failed = delay.failed.max(record.map_or(0, |record| record.failed));
