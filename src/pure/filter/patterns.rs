@@ -19,7 +19,9 @@ pub fn check_new_patterns<'a>(
         }
         let shown = text.strip_prefix("*::").unwrap_or(&text);
         let message = format!("in the type pattern '{shown}', {wildcard} matches only itself");
-        let hint = format!("write * for any text: '{}'", shown.replace(wildcard, "*"));
+        // People paste the hint into a shell.
+        let instead = shown.replace(wildcard, "*").replace('\'', r"'\''");
+        let hint = format!("write * for any text: '{instead}'");
         return Err(Rejection::new(Code::BadRequest, message).hint(hint));
     }
     Ok(())
@@ -41,11 +43,12 @@ mod tests {
             ("order%", "'order*'"),
             ("shop::#", "'shop::*'"),
             ("order.>", "'order.*'"),
+            ("o'clock.#", r"'o'\''clock.*'"),
             ("site/+/alarm", "'site/*/alarm'"),
         ] {
             let asked = Subscription::from_iter([text.parse().unwrap()]);
             let refusal = check_new_patterns(asked.iter(), None).unwrap_err();
-            assert!(format!("{refusal:?}").contains(instead), "{refusal:?}");
+            assert!(refusal.hint.ends_with(instead), "{refusal:?}");
             assert_eq!(check_new_patterns(asked.iter(), Some(&asked)), Ok(()));
         }
     }
