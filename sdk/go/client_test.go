@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -56,6 +57,18 @@ func TestATokenCrossesANetworkInClearOnlyAfterHTTP(t *testing.T) {
 		equal(t, must(NewClient(Config{URLs: []string{address}, Token: "secret"})).nodes[0].url, want)
 	}
 	equal(t, must(NewClient(Config{URLs: []string{"node1:7403"}})).nodes[0].url, "http://node1:7403")
+}
+
+func TestAnUnreachableAddressWithoutAPortIsToldTheDefault(t *testing.T) {
+	for address, hint := range map[string]string{"http://node1": noPort, "http://node1:7000": ""} {
+		client := must(NewClient(Config{URLs: []string{address}}))
+		client.nodes[0].transport.Proxy = nil
+		client.nodes[0].transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+			return nil, errors.New("refused")
+		}
+		_, err := client.openWith(background, client.nodes[0], request{method: "GET"}, "")
+		equal(t, err.Hint, hint)
+	}
 }
 
 func TestAStreamThatNeverBeganSaysWhy(t *testing.T) {

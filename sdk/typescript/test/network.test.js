@@ -285,3 +285,10 @@ test("a lease outlasts renewals that reach a hung node", nightly(), async (conte
   await new Client(gateway.url, { token: access.token, ...quiet }).work(channel, "long", handle, { untilEmpty: true });
   assert.deepEqual(takenMeanwhile, []);
 });
+
+test("an unreachable address without a port is told the default", async () => {
+  const { ofBroken } = await import(new URL("outcomes.js", import.meta.resolve("aqueduct-client")));
+  const hintFor = (url) => ofBroken(url, { code: "ECONNREFUSED", message: "refused", wasSent: false }).problem.hint;
+  assert.match(hintFor("http://node1"), /7403/);
+  assert.equal(hintFor("http://node1:7000"), "");
+});
