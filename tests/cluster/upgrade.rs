@@ -1,5 +1,7 @@
 //! A cluster keeps the protocol and the defaults of the release before until its upgrade is finished.
 
+use aqueduct::client::{Client, Options, SubscribeOptions};
+use aqueduct::types::{Name, Qos, QosKey, Start};
 use serde_json::{Value, json};
 
 use crate::filters::steps::{order, words};
@@ -69,6 +71,50 @@ async fn an_upgrade_is_finished_only_by_the_command_and_when_all_nodes_speak_the
     assert_eq!(defaults(&cluster, "old").await, json!([0, 3_600_000, "dead_letter"]));
     run(&cluster, "proxy create default new").await;
     assert_eq!(defaults(&cluster, "new").await, json!([25, 3_600_000, "dead_letter"]));
+}
+
+#[tokio::test]
+async fn a_new_property_does_not_finish_an_upgrade() {
+    let mut cluster = cluster(1, &["--protocol-version-max", "18"]).await;
+    run(&cluster, "pub default x").await;
+    release(&mut cluster, 1).await;
+    let file = cluster.path("definitions.toml");
+    std::fs::write(&file, "[channels.applied.qos]\njob_history = true\n").unwrap();
+    let apply = format!("apply {} --yes", file.display());
+    let lines = [
+        "qos set default job_history=false",
+        "qos set default job_history=true",
+        "qos unset default job_history --yes",
+        "qos set default rate_limit_per_key=10/s",
+        "channel create jobs --qos job_history=true",
+        "proxy create default w --qos rate_limit_per_key=10/s",
+        &apply,
+    ];
+    for line in lines {
+        let said = both(&cluster.run(&words(line)).await);
+        assert!(said.contains("aqueduct cluster finish-upgrade"), "{line}: {said}");
+    }
+
+    // A consumer creates its proxy without the admin service.
+    let client = Client::connect(Options::new(cluster.local.servers())).await.unwrap();
+    let attach = async |name: &str, start| {
+        let mut options = SubscribeOptions::durable(Name::new(name).unwrap()).from(start);
+        options.qos = Qos::from_iter([(QosKey::RATE_LIMIT_PER_KEY, Some(0))]);
+        client.subscribe(Name::new("default").unwrap(), options).await.map(drop)
+    };
+    let starts = [("all", Start::All), ("last", Start::last(1))];
+    for (name, start) in starts {
+        let refusal = attach(name, start).await.unwrap_err().to_string();
+        assert!(refusal.contains("needs protocol version 19"), "{name}: {refusal}");
+    }
+
+    assert_eq!(run(&cluster, "cluster finish-upgrade --yes").await[0]["previous_protocol"], 18);
+    for line in lines {
+        run(&cluster, line).await;
+    }
+    for (name, start) in starts {
+        attach(name, start).await.unwrap();
+    }
 }
 
 #[tokio::test]

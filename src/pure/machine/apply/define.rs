@@ -41,7 +41,7 @@ crate::machine::commands! { |machine, place|
             let request = ProxyRequest { name, start: *start, admin: admin.as_ref(), qos, types };
             machine.create_proxy(*channel, &request)
         },
-        since: since_of_start(*start).unwrap_or(qos.since().max(types.since())), size: Small,
+        since: since_of_proxy(*start, qos, types), size: Small,
         page: page_if(*start != Start::New, move |machine| machine.page_of_new_proxy(*channel, name, *start)),
         protection: system::check_name(name), removes: None, stores: [], best_effort: None,
     }
@@ -352,7 +352,13 @@ pub(super) fn check_proxy_limit(channel: &Channel) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// The version of a command with the start `last:N`, whatever else it has.
+/// The version of a command that creates a proxy. With the start `last:N`, only a property of version 19 or
+/// later raises it, because stored logs have such commands with older ones.
+pub(super) fn since_of_proxy(start: Start, qos: &Qos, types: &Subscription) -> u16 {
+    since_of_start(start).filter(|_| qos.since() < 19).unwrap_or(qos.since().max(types.since()))
+}
+
+/// The version that the start `last:N` needs.
 pub(super) fn since_of_start(start: Start) -> Option<u16> {
     start.last_count().map(|_| 17)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::define::{ProxyRequest, since_of_start};
+use super::define::{ProxyRequest, since_of_proxy};
 use super::step::Answer;
 use super::system;
 use crate::machine::capacity::largest_share;
@@ -23,7 +23,7 @@ crate::machine::commands! { |machine, place|
             let request = ProxyRequest { name, start: *start, admin: admin.as_ref(), qos, types };
             machine.create_webhook_proxy(*channel, &request, webhook, *any_secret)
         },
-        since: since_of_start(*start).unwrap_or(qos.since().max(types.since()).max(13)), size: Small,
+        since: since_of_proxy(*start, qos, types).max(13), size: Small,
         page: page_if(*start != Start::New, move |machine| machine.page_of_new_proxy(*channel, name, *start)),
         protection: system::check_name(name), removes: None, stores: [Credentials(webhook.url, webhook.secret)],
         best_effort: None,

@@ -3,10 +3,13 @@
 //! Every tenure begins the level of the oldest protocol that this build speaks. The newest level begins with
 //! a new cluster, or when an operator finishes the upgrade. A follower obeys whichever level the log has.
 
+use std::fmt::Display;
+
 use super::raft::config::RaftRuntime;
 use super::replica::Replica;
 use crate::core::machine::{Command, Machine, ProtocolLevel};
-use crate::types::{Code, NodeId, Rejection};
+use crate::types::{Code, NodeId, Rejection, advice};
+use crate::wire::PROTOCOL_VERSION_MIN;
 
 /// The command that begins the newest level. After it, the cluster cannot go back to an earlier release.
 pub(crate) const BEGIN_NEWEST: Command = Command::BeginProtocol19;
@@ -23,6 +26,26 @@ impl<E: RaftRuntime> Replica<E> {
     /// The protocol version that a node must speak to read the log.
     pub(crate) fn cluster_protocol(&self) -> u16 {
         self.read(Machine::level).version()
+    }
+
+    /// Refuses a feature of protocol version `since` until the log has that level. Its command would raise the
+    /// level, which ends the way back to the release before and locks out a member that still runs it.
+    pub(crate) fn check_level(&self, since: u16, feature: impl Display) -> Result<(), Rejection> {
+        if since <= PROTOCOL_VERSION_MIN || since <= self.cluster_protocol() {
+            return Ok(());
+        }
+        let message =
+            format!("{feature} needs protocol version {since}, which this cluster has not begun");
+        Err(Rejection::new(Code::VersionMismatch, message)
+            .hint(concat!("upgrade all nodes, and run ", advice!(cluster_finish_upgrade))))
+    }
+
+    /// Refuses each command that would raise the level, except the one that finishes an upgrade.
+    pub(super) fn check_command(&self, command: &Command) -> Result<(), Rejection> {
+        if *command == BEGIN_NEWEST {
+            return Ok(());
+        }
+        self.check_level(command.since(), format_args!("the command {}", command.name()))
     }
 
     /// Refuses a joining node whose newest protocol version cannot read the log. It would get a vote, and
@@ -48,7 +71,7 @@ mod tests {
     use super::*;
     use crate::core::machine::{Batch, Reply};
     use crate::types::{Tenure, Timestamp};
-    use crate::wire::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+    use crate::wire::PROTOCOL_VERSION;
 
     #[test]
     fn only_a_new_cluster_whose_founders_speak_the_newest_protocol_begins_with_it() {

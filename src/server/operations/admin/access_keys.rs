@@ -21,9 +21,7 @@ impl AdminContext {
             None => Command::AddAccessKey(record),
             Some(expires_in_ms) => Command::AddExpiringAccessKey { record, expires_in_ms },
         };
-        if expires_in_ms.is_some() {
-            self.check_upgrade_is_finished(&command, "an access key that expires")?;
-        }
+        self.replica().check_level(command.since(), "an access key that expires")?;
         self.execute(command).await?;
         self.access_key(&id).map_err(after_change)
     }

@@ -279,7 +279,7 @@ impl AdminContext {
         })
     }
 
-    /// Parses `requested`, and checks that every member knows its properties.
+    /// Parses `requested`, and checks that the cluster has begun the protocol of its properties.
     fn settings(
         &self,
         level: Level,
@@ -292,13 +292,7 @@ impl AdminContext {
     }
 
     fn check_known(&self, (key, value): (QosKey, Option<i64>)) -> Result<(), Rejection> {
-        match key.since_with(value) {
-            0 => Ok(()),
-            since if since > key.since() => {
-                self.replica().check_version(since, &format!("{key}={}", key.show(value)))
-            }
-            since => self.replica().check_version(since, key.definition().name),
-        }
+        self.replica().check_level(key.since_with(value), key.definition().name)
     }
 
     /// The state machine's name for a target.

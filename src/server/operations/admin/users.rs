@@ -111,12 +111,7 @@ impl AdminContext {
     }
 
     async fn propose_for_user(&self, command: Command) -> Result<(), Rejection> {
-        if matches!(
-            command,
-            Command::AddUserWithValidity { .. } | Command::RotateUserWithValidity { .. }
-        ) {
-            self.check_upgrade_is_finished(&command, "a user with an expiry or without a token")?;
-        }
+        self.replica().check_level(command.since(), "a user with an expiry or without a token")?;
         self.execute(command).await?;
         // A webhook runs only while its owner may consume.
         self.webhook_handle().notify_changed();

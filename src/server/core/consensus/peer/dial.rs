@@ -15,7 +15,6 @@ use aqueduct_client::unstable::debug_without_token;
 
 use super::addresses::Addresses;
 use super::token::SharedToken;
-use super::versions::Versions;
 use crate::core::consensus::election::timeouts::Timeouts;
 use crate::core::consensus::member::Member;
 
@@ -80,7 +79,8 @@ impl DialError {
 pub(crate) struct Dialer<N> {
     pub identity: PeerIdentity,
     pub addresses: Addresses,
-    pub versions: Versions,
+    /// The newest protocol version that this node speaks.
+    pub version_max: u16,
     pub timeouts: Timeouts,
     pub net: N,
 }
@@ -106,7 +106,7 @@ impl<N: Net> Dialer<N> {
         let addr = self.addresses.of(target);
         let stream = self.net.dial(&addr).await?;
         let hello = Hello {
-            version_max: self.versions.own(),
+            version_max: self.version_max,
             cluster: Some(self.identity.cluster),
             node: Some(self.identity.node),
             incarnation: self.identity.incarnation,
@@ -121,8 +121,7 @@ impl<N: Net> Dialer<N> {
             let (found, cluster) = (welcome.node, welcome.cluster);
             return Err(DialError::Stranger { addr, found, cluster });
         }
-        self.versions.note(target.id, welcome.newest);
-        if welcome.newest > self.versions.own() {
+        if welcome.newest > self.version_max {
             let (peer, newest) = (target.id, welcome.newest);
             debug!(%peer, newest, "a peer speaks a newer protocol version than this node");
         }

@@ -12,5 +12,4 @@ pub mod restarts;
 pub mod rpc;
 pub mod serve;
 pub mod token;
-pub mod versions;
 mod window;

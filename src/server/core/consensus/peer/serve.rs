@@ -56,9 +56,6 @@ pub async fn serve_peer<E: RaftRuntime, S: ByteStream>(
     mut reader: Reader<S>,
     mut writer: Writer<S>,
 ) -> Result<(), PeerError> {
-    if let Some(peer) = hello.node {
-        replica.versions().note(peer, hello.version_max);
-    }
     let mut led = None;
     let mut receiver = SnapshotReceiver::new(&replica);
     let done = tokio::select! { biased;

@@ -24,9 +24,7 @@ use crate::core::storage::{LogStore, Storage, StorageError};
 use crate::support::env::{Watch, WatchSender};
 use crate::support::log::error;
 use crate::support::planted::{Bug, planted};
-use crate::types::{
-    ChannelId, ClusterId, LaneId, NodeId, Payload, PayloadKey, Rejection, Timestamp,
-};
+use crate::types::{ChannelId, ClusterId, LaneId, NodeId, Payload, PayloadKey, Timestamp};
 
 use super::changes::Changes;
 use super::disk::space::DiskSpace;
@@ -45,7 +43,6 @@ use super::peer::link::Link;
 use super::peer::links::Links;
 use super::peer::rpc::Request;
 use super::peer::token::SharedToken;
-use super::peer::versions::Versions;
 use super::propose::clock::LogClock;
 use super::propose::proposer::{Done, Proposer};
 use super::raft::config::RaftRuntime;
@@ -71,7 +68,7 @@ struct Inner<E: RaftRuntime> {
     raft: Raft<E>,
     shared: Arc<SharedState>,
     addresses: Addresses,
-    versions: Versions,
+    version_max: u16,
     token: SharedToken,
     detector: FailureDetector,
     proposer: Proposer,
@@ -158,13 +155,9 @@ impl<E: RaftRuntime> Replica<E> {
     }
 
     /// Like [`Replica::execute`], with a callback that must be quick and may run before this
-    /// returns. A command that a member cannot read is rejected, and does not enter the log.
+    /// returns. A command above the log's level is rejected, and does not enter the log.
     pub fn enqueue(&self, source: u64, command: Command, done: Done) {
-        let members = || self.membership().nodes().map(|(id, _)| NodeId(*id)).collect();
-        if let Err(rejection) = self.0.versions.check_command(&command, self.me(), members)
-            // `protocol_version_max` holds nothing back once the log has reached a level.
-            && command.since() > self.cluster_protocol()
-        {
+        if let Err(rejection) = self.check_command(&command) {
             return done(Ok(Reply::Rejected(rejection)));
         }
         // A seal writes little and frees memory, so it does not wait for disk space.
@@ -216,26 +209,9 @@ impl<E: RaftRuntime> Replica<E> {
         &self.0.preparation
     }
 
-    pub(super) fn versions(&self) -> &Versions {
-        &self.0.versions
-    }
-
     /// The newest protocol version that this node speaks.
     pub(crate) fn protocol_version(&self) -> u16 {
-        self.0.versions.own()
-    }
-
-    /// Refuses `feature`, with the reason, while a member that this node has met speaks less than
-    /// protocol version `since`. [`Replica::enqueue`] does this for commands.
-    pub(crate) fn check_version(&self, since: u16, feature: &str) -> Result<(), Rejection> {
-        let membership = self.membership();
-        let members = membership.nodes().map(|(id, _)| NodeId(*id));
-        self.0.versions.check((self.me(), members), since, feature)
-    }
-
-    /// Records the newest protocol version that a member has just reported.
-    pub(crate) fn note_version(&self, member: NodeId, newest: u16) {
-        self.0.versions.note(member, newest);
+        self.0.version_max
     }
 
     /// The cluster's id.

@@ -20,7 +20,6 @@ use crate::core::consensus::peer::dial::{Dialer, PeerIdentity};
 use crate::core::consensus::peer::links::Links;
 use crate::core::consensus::peer::network::Peers;
 use crate::core::consensus::peer::token::SharedToken;
-use crate::core::consensus::peer::versions::Versions;
 use crate::core::consensus::propose::clock::LogClock;
 use crate::core::consensus::propose::proposer::Proposer;
 use crate::core::consensus::raft::config::RaftRuntime;
@@ -89,7 +88,7 @@ pub async fn start<N: Net, E: RaftRuntime>(
         raft,
         shared,
         addresses: dialer.addresses.clone(),
-        versions: dialer.versions.clone(),
+        version_max: dialer.version_max,
         token: dialer.identity.token.clone(),
         detector,
         proposer,
@@ -144,7 +143,7 @@ fn dialer<N: Net>(
     Dialer {
         identity: PeerIdentity { node, cluster, token, incarnation },
         addresses: Addresses::default(),
-        versions: Versions::new(version_max.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION)),
+        version_max: version_max.clamp(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION),
         timeouts: Timeouts::new(options.timing, env),
         net,
     }

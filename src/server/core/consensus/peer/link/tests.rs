@@ -32,7 +32,7 @@ async fn peer() -> Peer {
     let dialer = Dialer {
         identity,
         addresses: Addresses::default(),
-        versions: Default::default(),
+        version_max: crate::wire::PROTOCOL_VERSION,
         timeouts: Timeouts::new(Timing::default(), env.clone()),
         net: net.clone(),
     };
