@@ -254,7 +254,10 @@ pub enum EventError {
     #[error("event has a route that does not parse")]
     Route,
     /// The header section, of this many bytes, exceeds its limit or the event's length.
-    #[error("event header section of {0} bytes is too long or longer than the event itself")]
+    #[error(
+        "the event's attributes have {0} bytes, which is over the limit of {max} or more than the whole event",
+        max = limits::EVENT_HEADER_BYTES_MAX
+    )]
     HeaderLength(usize),
     /// The header section is malformed.
     #[error("event header section does not parse: {0}")]
