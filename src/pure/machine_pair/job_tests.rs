@@ -85,6 +85,9 @@ impl Leader {
         while self.dispatcher.next_wakeup().is_some_and(|due| due <= self.now) {
             let view = MachinePair::new(&self.world.machine, None);
             let actions = self.dispatcher.poll(&view, self.now);
+            if !self.dispatcher.propose_attempts(self.now, false).is_empty() {
+                self.dispatcher.attempts_stored(true, self.now);
+            }
             for (proxy, leases, jobs) in self.dispatcher.take_lease_actions().proposals {
                 self.recorded += usize::from(!jobs.is_empty());
                 self.world.apply(Command::RecordJobs { proxy, leases, jobs: jobs.into() }).unwrap();
@@ -223,7 +226,8 @@ fn the_next_leader_names_no_worker_for_the_success_of_a_job_that_was_retried_whi
         leader.world.apply(Command::BeginProtocol19).unwrap();
         configure(&mut leader.world, &[(QosKey::JOB_HISTORY, 1)]);
         leader.pull(1);
-        leader.fail(&[1], 0);
+        leader.fail(&[1], 1);
+        leader.after(RECORDED_MS);
         if is_retried {
             assert_eq!(leader.pull(1), [1]);
             let view = MachinePair::new(&leader.world.machine, None);
